@@ -468,6 +468,7 @@ function Permit:take(action) end
 ---@field exec_why string?     why they are not
 ---@field image string?        etcd.image
 ---@field wal_dir string?      the separate WAL directory, from etcd.extra, exec or the environment
+---@field claimed number?      when the claim was written, if the first start of this member is left to an output
 ---@field drop_ins table<string, string[]>?  for an output named *.service, the commands of its drop-ins by key
 
 ---@class Want                 what a registrar is to make known

@@ -112,7 +112,7 @@ return {
 		sources = { "tools/packaging/", "examples/etcd.service", "examples/etcd-supervised.service", "lua/supervisor/",
 			"lua/cli/", "docs/guides/", "docs/runbooks/", "examples/custom-templates/", "lua/templates/", "lua/util/template/" },
 		specs = { "integration/examples/runbooks", "integration/examples/migration", "integration/supervisor/systemd",
-			"integration/examples/safety", "integration/examples/templates" },
+			"integration/examples/safety", "integration/examples/templates", "integration/launch/generated_unit" },
 	},
 	{
 		name = "lifecycle",
@@ -138,7 +138,7 @@ return {
 			"lua/report/alarms.lua", "lua/supervisor/exit_reasons.lua", "tools/go/etcd", "spec/integration/exits.lua" },
 		specs = { "integration/supervisor/exits", "integration/etcd/versions", "integration/operations/upgrade",
 			"integration/supervisor/exit_advice", "integration/etcd/wal_tail",
-			"integration/report/alarms", "integration/launch/config_keys" },
+			"integration/report/alarms", "integration/launch/config_keys", "integration/launch/own_guard" },
 	},
 	{
 		name = "endurance",

@@ -21,7 +21,9 @@ end
 local function remedy(path)
 	local stat = fs.stat(path, { follow = true })
 	local dir = path:match "^(.+)/[^/]*$"
-	if is_device(path) or stat and stat.type ~= "file" and stat.type ~= "directory" then
+	if path:find "%.service$" and stat and stat.type == "other" then
+		return ("; if the unit is masked, run `systemctl unmask %s`"):format(path:match "[^/]*$")
+	elseif is_device(path) or stat and stat.type ~= "file" and stat.type ~= "directory" then
 		return "; set the output path to a regular file, or to \"-\" for standard output"
 	end
 	return (stat or not dir or fs.stat(dir, { follow = true })) and "" or "; create the missing parent directory"

@@ -3,6 +3,7 @@
 local lazy = require "util.lazy"
 local config = lazy "launch.config"
 local config_keys = lazy "etcd.config_keys"
+local guard = lazy "util.template.guard"
 local missing_variables = require "launch.missing_variables"
 local tables = require "util.tables"
 local template = require "config.template"
@@ -26,6 +27,17 @@ function sample_output.may_be_config_file(policy, output)
 	if not text then return true end
 	for key in text:gmatch "%f[%w.-]([%w.-]+)[\"']?%s*:" do keys[key] = key ~= "name" end
 	return tables.any(config_keys, function(setting) return keys[setting.key] end)
+end
+
+---Returns whether an output is a whole job: it has etcd's command or a start guard.
+---@param policy Policy
+---@return boolean
+function sample_output.has_job(policy)
+	local command = "/sample/etcd"
+	return tables.any(policy.output or {}, function(output)
+		local text = render(policy, output, policy.etcd.image, { command }) or ""
+		return text:find(command, 1, true) or guard.is_in(text)
+	end)
 end
 
 ---Returns policy.warnings and the warnings that depend on a template. Loading a policy does not render templates.

@@ -7,6 +7,7 @@ local config = later "launch.config"
 local chooser = later "launch.chooser"
 local claims = later "etcd.storage.claims"
 local datadir = require "etcd.storage.datadir"
+local generated_job = later "launch.generated_job"
 local net = require "core.net"
 local identity = require "facts.identity"
 local launches = later "launch.launches"
@@ -261,9 +262,11 @@ function handover.write(run, turn)
 	if f.data_dir.state == "member" and plan.action == "start" then
 		how.last, how.may_lack = run.state:recall "outputs" or {}, run.policy.exec ~= nil
 	end
+	made.claimed = (run.no_exec or not run.policy.exec) and f.data_dir.claimed or nil
 	local ok, texts = output.write(told(run.policy, made), run.policy.output, how)
 	if not ok then return nil, texts end
 	if plan.action == "standby" or run.policy.last_good then return made end
+	if not run.supervisor then generated_job.report_unguarded(run, made, texts) end
 	if not f.me.running then locator.record(run, f.me.peer_urls[1], made.member_id) end
 	if plan.action == "new" and made.cluster_id then -- an earlier cluster may have had the same ID
 		succession.forget(run.state)

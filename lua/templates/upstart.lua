@@ -9,26 +9,21 @@ stop on runlevel [!2345]
 respawn
 ]]
 
--- The guard waits, because upstart does not retry a failed pre-start. Upstart neither kills a pre-start nor rereads a
--- started job, so the wait ends when the job is stopped, or when `run` has rewritten the job for another member.
-local PRE_START = [[
+-- Without its data, etcd exits at once. The pause keeps that within the respawn limit, so that a late mount is found.
+-- Upstart does not reread a started job, so the job restarts itself once `run` has rewritten it for another member.
+local GUARDED = [[
 pre-start script
-	may_start() { @test; }
-	may_start && exit 0
-	refusal=@refusal
-	printf '%s\n' "$refusal" >&2
-	logger -t etcd "$refusal" || true
-	until may_start; do
-		case $(initctl status "$UPSTART_JOB") in *" stop/"*) exit 1 ;; esac
-		job=${UPSTART_CONFDIR:-/etc/init}/$UPSTART_JOB.conf
-		if test -r "$job" && ! grep -q @member "$job"; then
-			trap '' HUP
-			(sleep 2; initctl start "$UPSTART_JOB") >/dev/null 2>&1 &
-			exit 1
-		fi
-		sleep 1
-	done
+	@test && exit 0
+	job=${UPSTART_CONFDIR:-/etc/init}/$UPSTART_JOB.conf
+	if test -r "$job" && ! grep -q @member "$job"; then
+		trap '' HUP
+		(sleep 2; initctl start "$UPSTART_JOB") >/dev/null 2>&1 &
+		exit 1
+	fi
+	sleep 2
 end script
+script
+@script
 ]]
 
 -- Upstart passes an exec line that contains quotes to a shell; quote.upstart is safe for both.
@@ -49,8 +44,8 @@ local function render(config, guard)
 	local words
 	words, why, code = template.exec(config, word)
 	if not words then return nil, why, code end
-	if guard then text = text .. PRE_START:gsub("@(%l+)", guard) end
-	return HEAD .. text .. "exec " .. table.concat(words, " ") .. "\n"
+	local exec = "exec " .. table.concat(words, " ") .. "\n"
+	return HEAD .. text .. (guard and GUARDED:gsub("@(%l+)", guard) .. exec .. "end script\n" or exec)
 end
 
 return template.with_guard(render)

@@ -1,4 +1,4 @@
--- Runs the start guard of the generated jobs in real shells. SEED= chooses other random directories.
+-- Runs `guard.test`, and the example job's own test, in real shells. SEED= chooses other random directories.
 -- SPDX-License-Identifier: MIT
 local claims = require "etcd.storage.claims"
 local datadir = require "etcd.storage.datadir"
@@ -25,25 +25,20 @@ local function configuration(data_dir, wal_dir)
 end
 
 local function script_of(job)
-	local word = job:match '\nExecStartPre=/bin/sh %-c "([^\n]*)"\n'
-	return word and word:gsub("[\\%%$](.)", "%1") or job:match "\npre%-start script\n(.-)end script\n"
+	return job:match "\npre%-start script\n(.-)end script\n"
 end
+
+local CUSTOM = template.with_guard(function(_, guard)
+	return ("\npre-start script\n%s || { printf %%s %s >&2; exit 1; }\nend script\n"):format(guard.test, guard.refusal)
+end)
 
 describe("the start guard", function()
 	local here
-	before_each(function()
-		here = scratch.new()
-		here:write("bin/logger", "#!/bin/sh\n", "0755")
-		here:write("bin/initctl", '#!/bin/sh\necho "$@" >&3; echo "etcd $GOAL/pre-start, process 7"\n', "0755")
-	end)
+	before_each(function() here = scratch.new() end)
 	after_each(function() here:remove() end)
 
-	-- The result's stdout has the calls of initctl. By default, the job is being stopped.
 	local function run(job, env, shell)
-		env.PATH, env.GOAL = here.dir .. "/bin:" .. os.getenv "PATH", env.GOAL or "stop"
-		env.UPSTART_JOB, env.UPSTART_CONFDIR = "etcd", here.dir
-		return assert(proc.run { "bash", "-c", 'set -o pipefail; "$@" 3>&1 | cat', "bash", shell or "sh", "-ec",
-			assert(script_of(job), job), env = env, timeout = 30 })
+		return assert(proc.run { shell, "-ec", assert(script_of(job), job), env = env, timeout = 30 })
 	end
 
 	-- Fills a WAL directory at random, and returns whether member ID may start on it.
@@ -63,8 +58,8 @@ describe("the start guard", function()
 		return has_wal or id == ID and (kind == "founding" or kind == "join")
 	end
 
-	for _, name in ipairs { "systemd-unit", "upstart", EXAMPLE } do
-		it(("of %s accepts only a WAL, or its member's claim to bootstrap or join"):format(name:match "[^/]*$"), function()
+	for what, name in pairs { ["a custom template"] = CUSTOM, ["the example"] = EXAMPLE } do
+		it(("of %s accepts only a WAL, or its member's claim to bootstrap or join"):format(what), function()
 			math.randomseed(SEED)
 			for i = 1, 50 do
 				local dir = ("%s/%d%s%s%s"):format(here.dir, i, pick(PARTS), pick(PARTS), pick(PARTS))
@@ -94,55 +89,22 @@ describe("the start guard", function()
 			it(("of %s tests a relative WAL directory from %s, which etcd gets once"):format(name, source), function()
 				local job = render(table.unpack(case))
 				assert.equal(1, select(2, job:lower():gsub("wal[_-]dir", "")))
-				assert.equal(1, run(job, {}).status)
-				here:write("w x" .. SEGMENT, "x")
-				assert.equal(0, run(job, {}).status)
+				assert.matches(("wal='%s/w x';"):format(here.dir), job, 1, true)
 			end)
 		end
 
 		it(("is left out of %s with data_dir = false"):format(name), function()
-			assert.is_nil(script_of(render "etcd = { data_dir = false }"))
+			assert.not_matches("claim", render "etcd = { data_dir = false }")
 		end)
 	end
 
-	for name, case in pairs {
-		["runs after a drop-in's command"] = { "ExecStart", "a.conf", "\u{FEFF}[Service]\r\n ExecStartPre = /bin/true" },
-		["survives a drop-in that clears the commands"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=\n" },
-		["survives a drop-in that replaces etcd's command"] = { "ExecStartPre", "a.conf",
-			"[Service]\nExecStartPre=/bin/true\nExecStart=\nExecStart=/bin/etcd\n" },
-		["gives way to a drop-in's `run`"] = { nil, "a.conf", "[Service]\nExecStartPre=+/usr/bin/etcd-bootstrap \\\n run p.lua\n" },
-		["stays beside `run` for a bootstrap"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=etcd-bootstrap run\n", "new" },
-		["stays if `run` may fail"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=-etcd-bootstrap run\n" },
-		["stays if `run` is cleared"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=etcd-bootstrap run\nExecStartPre=\n" },
-		["ignores a comment in a drop-in"] = { "ExecStartPre", "a.conf", "[Service]\n#ExecStartPre=/bin/true\n" },
-		["ignores a backup of a drop-in"] = { "ExecStartPre", "a.conf~", "[Service]\nExecStartPre=/bin/true\n" },
-	} do
-		it("of systemd-unit " .. name, function()
-			here:write("guarded.service.d/" .. case[2], case[3])
-			local config = configuration "/data"
-			config.state = case[4] or "existing"
-			local texts = output.render(config, { { path = here.dir .. "/guarded.service", template = "systemd-unit" } })
-			assert.equal(case[1], texts[1].text:match "\n(%a+)=/bin/sh %-c [^\n]*refusing to start")
-			assert.matches("\nExecStart=[^\n]*etcd\n", texts[1].text)
-		end)
-	end
-
-	it("of upstart waits for a late mount", function()
-		local job = template.render("upstart", configuration(here.dir .. "/data"))
-		here:write("etcd.conf", job)
-		here:write("volume/member/wal" .. SEGMENT, "x")
-		here:write("bin/sleep", '#!/bin/sh\ncd "$UPSTART_CONFDIR" && mv volume data\n', "0755")
-		local result = run(job, { GOAL = "start" })
-		assert.same({ 0, "status etcd\n" }, { result.status, result.stdout })
-	end)
-
-	it("of upstart gives way to a job that was rewritten for another member", function()
-		local config = configuration(here.dir .. "/data")
-		local job = template.render("upstart", config)
-		config.member_id = "12345"
-		here:write("etcd.conf", template.render("upstart", config))
-		here:write("bin/sleep", "#!/bin/sh\n", "0755")
-		local result = run(job, { GOAL = "start" })
-		assert.same({ 1, "status etcd\nstart etcd\n" }, { result.status, result.stdout })
+	it("of systemd-unit does not depend on the drop-ins, which a custom template can still read", function()
+		local function render(which)
+			return output.render(configuration "/data", { { path = here.dir .. "/guarded.service", template = which } })[1].text
+		end
+		local without = render "systemd-unit"
+		here:write("guarded.service.d/a.conf", "[Service]\nExecStartPre=etcd-bootstrap run\n")
+		assert.equal(without, render "systemd-unit")
+		assert.equal("etcd-bootstrap run", render(function(config) return config.drop_ins.ExecStartPre[1] end))
 	end)
 end)

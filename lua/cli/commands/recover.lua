@@ -8,6 +8,7 @@ local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local gate = require "core.gate"
+local generated_job = require "launch.generated_job"
 local installer = require "etcd.storage.installer"
 local join_check = require "restore.order.join_check"
 local log = require "core.log"
@@ -69,6 +70,7 @@ local function review(run, f, options)
 		if refusal then return abort(status, refusal) end
 		cluster_report.nodes(job)
 	end
+	generated_job.warn_of_others(run)
 	local binary, message = rebuild.tools(run)
 	return not binary and abort(options.yes and exit.FAILED or exit.REFUSED, message) or nil, binary
 end
@@ -150,7 +152,7 @@ local function act(policy, options)
 	if options.rejoin then status = rejoin(run, f) else status, id = recover(node, run, f, binary, options) end
 	installer.discard(run.place)
 	if status == exit.OK and not node.supervised then
-		log.info "recover has finished; now start the service that runs etcd on this node"
+		log.info(("recover has finished; now %s on this node"):format(generated_job.advise_start(run)))
 	end
 	return status, node.supervised and id or nil
 end

@@ -12,6 +12,7 @@ local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local fs = require "core.fs"
+local generated_job = require "launch.generated_job"
 local installer = require "etcd.storage.installer"
 local locator = require "launch.locator"
 local log = require "core.log"
@@ -96,9 +97,10 @@ local function report(run, f, options, staged, record)
 	if point and count > 1 then
 		log.info(("if the old cluster is still running, `latest` moves on, so pass `%s` on the other nodes"):format(name))
 	end
+	if count > 1 and not options.drill then generated_job.warn_of_others(run, "restore the same backup with --aside") end
+	local start = generated_job.advise_start(run)
 	log.info(("%s was restored as new cluster %s; %s"):format(name, record.cluster_id, count > 1
-		and ("restore the same backup on all %d nodes, then start the service that runs etcd on each"):format(count)
-		or "start the service that runs etcd"))
+		and ("restore the same backup on all %d nodes, then %s on each"):format(count, start) or start))
 end
 
 local function rebuild(job)
@@ -153,6 +155,7 @@ local function restore_cluster(policy, options)
 		cluster_report.repeated(policy, options, earlier)
 		return status
 	end
+	generated_job.warn_of_others(run)
 	local status, id = cluster_restore.run({ form = "cluster", run = run, facts = f, options = options },
 		cluster_report.restore)
 	return id and cluster_report.await(policy, options, id) or status

@@ -9,6 +9,7 @@ local task = require "core.task"
 local lazy = require "util.lazy"
 local auto_restore = lazy "restore.auto.extension"
 local first_backup = lazy "restore.auto.first_backup"
+local generated_job = lazy "launch.generated_job"
 local origin = lazy "standing.origin"
 local problem_log = lazy "report.log"
 local roll_call_client = lazy "reconcile.observe.rollcall"
@@ -68,6 +69,7 @@ return function(policy, options)
 	local run <close>, status = boot.enter(policy, options, state, auto_restore)
 	if not run then return status or exit.FAILED end
 	explain_waits(run)
+	table.insert(run.observers, { deciding = function(f) return f.successor and generated_job.fence(run, f) end })
 	local settle = policy.exec and not options.no_exec and reconcile.settle or settle_together
 	while true do
 		local turn, why, code = settle(run)

@@ -1,4 +1,4 @@
--- A shell and a real systemd start etcd from the outputs of examples/custom-templates and of systemd-unit.
+-- A shell and a real systemd start etcd from the outputs of examples/custom-templates.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local fs = require "core.fs"
@@ -93,55 +93,5 @@ describe("examples/custom-templates", function()
 			b = { format = "lua", consumer = "systemd" },
 			c = { format = "lua", consumer = "shell" },
 		})
-	end)
-end)
-
-describe("a generated unit", function()
-	world.it("starts a learner, waits for a late or a drop-in's mount, and refuses a lost disk until `run` has rejoined", function(w)
-		w:founded "a b"
-		w:must_put("a", "key", "value")
-		w:list { "a", "b", "c" }
-		local node = w:machine "c"
-		node.data = node.dir .. [[/it's a "100%n" ${HOME} ; `id` \ [a]*]]
-		assert(fs.mkdir(node.dir .. "/units/etcd.service.d"))
-		world.write(node.dir .. "/units/etcd.service.d/log.conf", ("[Service]\nStandardError=append:%s/log\n"):format(node.dir))
-		local etcd = world.succeed("sh", "-c", "command -v " .. world.etcd):gsub("%s+$", "")
-		local enter = systemd.boot(w, "c", etcd)
-		local policy = { finish = "true", output = ('{ [%q] = "systemd-unit" }'):format(node.dir .. "/units/etcd.service") }
-		local function systemctl(...) return enter("systemctl", ...).status end
-		local function join()
-			assert.equal(0, w:beside("c", "run", { "--no-exec", policy = policy }):exit(60))
-			assert.equal(0, systemctl "daemon-reload")
-			assert.equal(0, systemctl("start", "etcd"))
-			assert.equal(0, w:beside("c", "finish", { policy = policy }):exit(60))
-			w:must_get("c", "key", "value")
-		end
-		local function start_without_data()
-			assert.equal(0, systemctl("stop", "etcd"))
-			assert(os.rename(node.data, node.dir .. "/volume"))
-			world.invariant(assert.equal, 1, systemctl("start", "etcd"))
-			world.invariant(assert.is_nil, (fs.stat(node.data)))
-		end
-
-		join()
-		start_without_data()
-		assert.matches(node.data .. "/member/wal. Mount the volume", world.read(node.dir .. "/log"), 1, true)
-		assert(os.rename(node.dir .. "/volume", node.data))
-		w:converge "a b c"
-		start_without_data()
-		join()
-
-		-- A drop-in mounts the volume, if there is one.
-		world.succeed("rm", "-r", node.dir .. "/volume")
-		world.write(node.dir .. "/mount", ('[ ! -e %s/late ] || mv %s/late "$ETCD_DATA_DIR"\n'):format(node.dir, node.dir))
-		world.write(node.dir .. "/units/etcd.service.d/mount.conf", ("[Service]\nExecStartPre=/bin/sh %s/mount\n"):format(node.dir))
-		join()
-		assert.equal(0, systemctl("stop", "etcd"))
-		assert(os.rename(node.data, node.dir .. "/late"))
-		assert.equal(0, systemctl("start", "etcd"))
-		w:converge "a b c"
-		start_without_data()
-		join()
-		w:stop "c" -- removes its cgroup
 	end)
 end)

@@ -1,0 +1,188 @@
+-- Takes the generated jobs through random lives, with real shells and a model of etcd. SEED= chooses other lives.
+-- Intact data and a new node must start, and no member may create its WAL twice.
+-- SPDX-License-Identifier: MIT
+local claims = require "etcd.storage.claims"
+local datadir = require "etcd.storage.datadir"
+local fs = require "core.fs"
+local installer = require "etcd.storage.installer"
+local proc = require "core.proc"
+local readers = require "spec.support.readers"
+local scratch = require "spec.support.scratch"
+local tables = require "util.tables"
+local template = require "config.template"
+
+local SEED = tonumber(os.getenv "SEED") or 1
+local SELF, PEERS = "a=http://a:1", "a=http://a:1,b=http://b:1"
+local SEGMENT = "/0000000000000000-0000000000000000.wal"
+
+local here
+
+local function sh(script, env)
+	env = tables.copy(env)
+	env.PATH, env.UPSTART_JOB, env.UPSTART_CONFDIR = here.dir .. "/bin:" .. os.getenv "PATH", "etcd", here.dir
+	return assert(proc.run { "sh", "-ec", script, env = env, timeout = 30 })
+end
+
+local function assign(env, text)
+	for key, value in text:gmatch "([%u_]+)=([^\n]*)" do env[key] = value end
+	return env
+end
+
+local function unit_environment(job)
+	local env = {}
+	for word in job:gmatch '\nEnvironment="([^\n]*)"' do assign(env, word:gsub("[\\%%](.)", "%1")) end
+	return assign(env, fs.read(job:match "\nEnvironmentFile=%-([^\n]*)" or "/dev/null") or "")
+end
+
+-- Each runs a job up to etcd's command, and returns etcd's environment, or nil if it does not get there.
+local START = {
+	["systemd-unit"] = function(job)
+		local prefix, word = job:match "\nExecStartPre=([+-]*)/bin/sh %-c ([^\n]*)"
+		local env = unit_environment(job)
+		local script = env[word:match "^%${(.*)}$"] or word:sub(2, -2):gsub("[\\%%$](.)", "%1")
+		return (sh(script, env).status == 0 or prefix:find "%-") and unit_environment(job) or nil
+	end,
+	upstart = function(job)
+		local env = readers.upstart(here:write("loaded.conf", job))
+		if sh(job:match "\npre%-start script\n(.-)end script\n", env).status ~= 0 then return nil end
+		return assign({}, sh(job:match "\nscript\n(.-)end script\n" or "env", env).stdout)
+	end,
+}
+
+-- The job looks at `path`, which shows the volume only while that is mounted. `run` and etcd always see the volume.
+local function new_node(name, dir)
+	return { name = name, dir = dir, path = dir .. [[/it's "50%" $x *]], place = datadir.at(dir .. "/volume"), id = 100,
+		created = {} }
+end
+
+local function mount(node, target)
+	os.remove(node.path)
+	if target then assert.equal(0, proc.run { "ln", "-s", target, node.path, timeout = 30 }.status) end
+end
+
+local function has_wal(node) return fs.stat(node.place.wal .. SEGMENT) ~= nil end
+
+local function render(node, state, first_start)
+	local env = { ETCD_NAME = "a", ETCD_DATA_DIR = node.path, ETCD_INITIAL_CLUSTER = PEERS, ETCD_INITIAL_CLUSTER_STATE = state,
+		ETCD_INITIAL_ADVERTISE_PEER_URLS = "http://a:1" }
+	local config = { role = "member", member_id = tostring(node.id), env = env, pairs = {}, exec = { "env" }, claimed = first_start }
+	for key, value in pairs(env) do table.insert(config.pairs, { key, value }) end
+	return (assert(template.render(node.name, config)):gsub("/etc/etcd%-start%-guard", node.dir .. "/records"))
+end
+
+-- Stands for `run --no-exec`, and returns the job.
+local function run(node)
+	if has_wal(node) then return render(node, "existing") end
+	if not fs.stat(node.place.claim) then
+		node.id = node.id + 1
+		assert(node.id > 101 and claims.joined(node.place, "1", tostring(node.id)) or claims.write(node.place,
+			{ cluster_id = "1", member_id = "101", token = "t", members = { { name = "a", peer_urls = { "http://a:1" } } } }))
+	end
+	return render(node, node.id > 101 and "existing" or "new", fs.stat(node.place.claim).mtime)
+end
+
+-- Returns whether etcd serves.
+local function start(node, job)
+	local env = START[node.name](job)
+	if not env or has_wal(node) then return env ~= nil end
+	if env.ETCD_INITIAL_CLUSTER == SELF and env.ETCD_INITIAL_CLUSTER_STATE == "existing" then return false end
+	assert.is_nil(node.created[node.id], "an empty disk has become its old member")
+	assert.same({ PEERS, node.id > 101 and "existing" or "new" }, { env.ETCD_INITIAL_CLUSTER, env.ETCD_INITIAL_CLUSTER_STATE })
+	node.created[node.id] = true
+	return assert(os.rename(node.place.claim, node.place.wal .. SEGMENT))
+end
+
+local function lose_disk(node) installer.remove_tree(node.place.path .. "/member") end
+
+for name in pairs(START) do
+	describe("a job from " .. name, function()
+		before_each(function()
+			here = scratch.new()
+			for program in ("logger sleep sync"):gmatch "%S+" do here:write("bin/" .. program, "#!/bin/sh\n", "0755") end
+			here:write("bin/initctl", '#!/bin/sh\necho "etcd stop/pre-start"; echo "$@" >"$UPSTART_CONFDIR/called"\n', "0755")
+		end)
+		after_each(function() here:remove() end)
+
+		for _, sees in ipairs { "always", "until etcd has started", "never" } do
+			it("starts intact data and new members, but no lost disk, if it sees the volume " .. sees, function()
+				math.randomseed(SEED)
+				for life = 1, 2 do
+					local node = new_node(name, here.dir .. "/" .. life)
+					local saved = run(node)
+					local loaded = saved
+					for step = 1, 40 do
+						local event, prepared = math.random(6), fs.stat(node.place.claim) ~= nil
+						mount(node, (sees == "always" or sees ~= "never" and prepared) and node.place.path)
+						if event == 1 and prepared then
+							START[name](loaded) -- etcd fails early
+						elseif event == 2 then
+							saved = run(node)
+						elseif event == 3 and has_wal(node) then
+							lose_disk(node)
+						elseif event > 4 then
+							assert.equal(prepared or has_wal(node), start(node, loaded), ("seed %d, life %d, step %d"):format(SEED, life, step))
+							if sees == "never" and prepared then saved = run(node) end -- as `run` advises
+						end
+						if event == 4 or sees == "never" then loaded = saved end
+					end
+				end
+			end)
+		end
+
+		it("refuses a lost disk if the previous member's job has made the first start", function()
+			local node = new_node(name, here.dir)
+			local previous = run(node)
+			mount(node, node.place.path)
+			lose_disk(node)
+			local job = run(node)
+			assert.is_true(start(node, previous))
+			lose_disk(node)
+			assert.is_false(start(node, job))
+		end)
+
+		it("ignores a claim that the volume has covered, once it has seen the WAL", function()
+			local node = new_node(name, here.dir)
+			local job = run(node)
+			assert.equal(0, sh('cd "$UPSTART_CONFDIR"; cp -r volume root; touch -d yesterday root/member/wal/*', {}).status)
+			mount(node, node.place.path)
+			for _ = 1, 2 do assert.is_true(start(node, job)) end
+			lose_disk(node)
+			mount(node, here.dir .. "/root")
+			assert.is_false(start(node, job))
+		end)
+
+		for kind, backup in pairs { ["another bootstrap"] = false, ["a restore"] = { name = "b" } } do
+			it("gives no peers to the claim of " .. kind, function()
+				local node = new_node(name, here.dir)
+				local job = run(node)
+				assert(claims.write(node.place, { cluster_id = "1", member_id = backup and "101" or "7", backup = backup or nil,
+					token = '"kind":"join","member_id":"65"', members = { { name = "join", peer_urls = { "http://a:1" } } } }))
+				mount(node, node.place.path)
+				assert.is_false(start(node, job))
+			end)
+		end
+
+		if name == "upstart" then
+			it("refuses a lost disk although its user cannot keep a record", function()
+				local node = new_node(name, here.dir)
+				local job = run(node)
+				here:write("records", "not a directory")
+				mount(node, node.place.path)
+				assert.is_true(start(node, job))
+				lose_disk(node)
+				assert.is_false(start(node, job))
+			end)
+
+			it("gives way to a job that was rewritten for another member", function()
+				local node = new_node(name, here.dir)
+				node.id = 0xabc123def456
+				local job = run(node)
+				lose_disk(node)
+				here:write("etcd.conf", run(node))
+				local script = job:match "\npre%-start script\n(.-)end script\n"
+				assert.equal(1, sh("trap wait EXIT\n" .. script, {}).status)
+				assert.equal("start etcd\n", fs.read(here.dir .. "/called"))
+			end)
+		end
+	end)
+end
