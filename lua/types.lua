@@ -144,6 +144,7 @@
 ---@field unused boolean       the log holds nothing but the bootstrap entries of its founding list
 ---@field blank boolean?       the member joined a cluster, and has received nothing from it
 ---@field standalone string?   the member's peer URL, if etcd is stopped and the data lists no other member
+---@field trial StartTrial?    of hidden data: the journal's, or an empty table
 ---@field staged boolean?      the claim's backup is downloaded and ready to install
 ---@field used boolean?        the log holds more than that: known while etcd runs as well
 ---@field founders Founder[]?  those that the log's first entries name; of an unused log all of them
@@ -302,6 +303,11 @@
 ---@field opaque boolean?      its metadata is unreadable or in a newer format, rather than damaged
 ---@field peer_urls string[]?  of its members
 ---@field timeline string?     the name of its timeline
+---@class StartTrial           with hidden data, a start without peers by a node that was new to the cluster
+---@field member_id Id?
+---@field name string?         of that member at the time
+---@field instance string?     this node's ID
+---@field quorum boolean?      the cluster had quorum
 ---@class Journal              this machine's memory over runs; a help, never a proof
 ---@field dead_since table<Id, {at: number, word: boolean, cleared: table<string, true>?}>  since when a member's machine is seen dead; by the provider's own word or by absence
 ---@field pending_since table<Id, number>  since when a learner that never started is seen
@@ -309,6 +315,7 @@
 ---@field clusters Id[]        clusters that this machine has been started for
 ---@field seen Id?             the cluster that it saw with quorum last
 ---@field member Id?           with hidden data, the member for which this node last configured etcd
+---@field trial StartTrial?
 ---@field asides {path: string, why: string, at: number}[]
 ---@class Step
 ---@field action string
@@ -339,6 +346,7 @@
 ---@field cluster_id Id?
 ---@field member_id Id?        remove, promote, update, leave: whose; claim, new, start: mine where known
 ---@field learner boolean
+---@field without_peers true?  start: the initial cluster must list only this node
 ---@field peer_urls string[]   add, update: mine
 ---@field members Founder[]?   claim, new, reserve: the founding list
 ---@field token string?        claim, new, reserve

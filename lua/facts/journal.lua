@@ -96,6 +96,21 @@ function journal.forget_unfinished(kept, data)
 	return false
 end
 
+---Records that this node has configured etcd for a member. With hidden data, a start without peers proves no
+---membership, so a node that is new to the cluster also records it as a trial.
+---@param kept Journal
+---@param f Facts
+---@param config Config  with a cluster ID
+function journal.note_start(kept, f, config)
+	local hidden, is_new = f.data_dir.state == "hidden", not tables.contains(kept.clusters, config.cluster_id)
+	if is_new then table.insert(kept.clusters, config.cluster_id) end
+	kept.member = hidden and config.initial_cluster[2] and config.member_id or nil
+	local cluster = hidden and not kept.member and not f.me.running and tables.find(f.clusters, "id", config.cluster_id)
+	local member = cluster and clusters.find(cluster.members, config.member_id)
+	kept.trial = member and (is_new or alive.on_trial(f, member))
+		and { member_id = member.id, name = member.name, instance = f.me.id, quorum = f.cluster ~= nil } or nil
+end
+
 function journal.asked_remove(kept, cluster_id, member_id)
 	return tables.any(kept.asked_remove, function(asked)
 		return asked.cluster_id == cluster_id and asked.member_id == member_id

@@ -61,16 +61,34 @@ function alive.dead(member, inventory, cluster)
 	return verdict.gone and (verdict.exhaustive or not member.learner) and "absence" or nil
 end
 
----With hidden data, returns the ID of the other instance that the provider knows by a member's name. If this node has
----that name too, its state directory must show that it is the member. The gate applies the same rule.
+---Returns whether this node has started without peers for a member, and nothing shows that its etcd has run. An etcd
+---that runs with quorum gives its member the node's name.
+---@param f Facts
+---@param member Member|Founder
+---@return boolean
+function alive.on_trial(f, member)
+	local trial = f.data_dir.trial or {}
+	return trial.member_id == member.id and trial.name == member.name and (trial.instance or f.me.id) == f.me.id
+end
+
+-- Returns whether another instance's data volume may have moved here. Only a start that has failed in spite of quorum
+-- shows that it has not. Facts without `trial`, as in specs and older recordings, stand for the time after that start.
+local function may_have_data(f, member)
+	local trial = f.data_dir.trial
+	if not trial then return f.journal.clusters[1] ~= nil end
+	return not (f.cluster and trial.quorum and member.name ~= f.me.name and alive.on_trial(f, member))
+end
+
+---With hidden data, returns the ID of the other instance that the provider knows by a member's name, unless this node
+---may have that member's data.
 ---@param f Facts
 ---@param member Member|Founder
 ---@return string?
 function alive.other_owner(f, member)
 	local hidden = f.data_dir and f.data_dir.state == "hidden"
 	if not hidden or not f.inventory or f.me.running or member.started == false then return nil end
+	if may_have_data(f, member) then return nil end
 	local own_name = member.name == f.me.name
-	if own_name and f.journal.clusters[1] then return nil end
 	for _, instance in ipairs(f.inventory.instances) do
 		if instance.etcd_name == member.name and instance.id ~= f.inventory.self then return instance.id end
 	end

@@ -112,13 +112,13 @@ local function restart(made, facts, policy, last)
 	return variables.fill(made, policy, facts, last and last.env.ETCD_INITIAL_CLUSTER_TOKEN or facts.me.token)
 end
 
--- With hidden data, a member under another name may be this node before its adoption, or a predecessor at its address.
--- Only etcd can tell. It ignores the initial cluster if it has a WAL, and otherwise exits if no peer is listed there.
-local function members_to_list(facts, members, my_id)
+-- Only etcd can tell whether hidden data is a member's. It ignores the initial cluster if it has a WAL, and otherwise
+-- exits if no peer is listed there.
+local function members_to_list(allowed, facts, members, my_id)
 	if facts.data_dir.state ~= "hidden" or facts.me.running then return members end
-	-- Without quorum, `members` may come from a peer that is too far behind to list this node.
+	-- Without quorum, `members` may come from another peer than the gate's, and be too old to list this node.
 	local own = clusters.find(members, my_id) or { id = my_id, name = "", started = true, peer_urls = facts.me.peer_urls }
-	return own.started and own.name ~= facts.me.name and { own } or members
+	return (allowed.without_peers or own.started and own.name ~= facts.me.name) and { own } or members
 end
 
 local function start(allowed, facts, policy, last)
@@ -139,7 +139,7 @@ local function start(allowed, facts, policy, last)
 		cluster_id = cluster_id, member_id = my_id, version = me.etcd_version,
 	}
 	if #members == 0 then return restart(made, seen, policy, data.state ~= "hidden" and last or nil) end
-	made.initial_cluster = initial_cluster.of_members(members_to_list(facts, members, my_id), me, my_id)
+	made.initial_cluster = initial_cluster.of_members(members_to_list(allowed, facts, members, my_id), me, my_id)
 	made.endpoints = endpoints(seen, members, initial_cluster.of_members(members, me, my_id))
 	return variables.fill(made, policy, seen, me.token)
 end

@@ -10,6 +10,7 @@ local datadir = require "etcd.storage.datadir"
 local generated_job = later "launch.generated_job"
 local net = require "core.net"
 local identity = require "facts.identity"
+local journals = require "facts.journal"
 local launches = later "launch.launches"
 local locator = require "launch.locator"
 local origin = later "standing.origin"
@@ -67,10 +68,7 @@ local function remember(run, f, made, outputs)
 	})
 	if made.cluster_id then
 		run.state:remember("members", { cluster_id = made.cluster_id, addresses = addresses(run, f, made) })
-		local clusters = run.state:journal().clusters
-		if not tables.contains(clusters, made.cluster_id) then table.insert(clusters, made.cluster_id) end
-		-- A configuration without peers may be for a predecessor's member.
-		run.state:journal().member = f.data_dir.state == "hidden" and made.initial_cluster[2] and made.member_id or nil
+		journals.note_start(run.state:journal(), f, made)
 	end
 	local lasting, _, secrets = redaction.config(made), redaction.launch { argv = made.exec or {}, env = made.env }
 	for path, text in pairs(outputs) do outputs[path] = not redaction.exposes(text, secrets) and text or nil end

@@ -130,7 +130,7 @@ function facts.is_own(f, member)
 end
 
 ---With etcd.data_dir = false, returns a member that has this node's address or name, but that the provider knows as
----another instance's.
+---another instance's. A member whose data may have moved to this node is none.
 ---@param f Facts
 ---@param list Member[]
 ---@return Member?, string? instance

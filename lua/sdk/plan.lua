@@ -268,4 +268,17 @@ function plan.rejoin_advice(data, cluster_id, f)
 		.. "away and restart the service"):format(etcd.hex(cluster_id), data.path or "DATA_DIR")
 end
 
+---With etcd.data_dir = false, returns how this node rejoins a cluster with quorum if its member's data is lost. An etcd
+---that had peers has created a new WAL for that member by then, which must go too.
+---@param f Facts
+---@param member Member?  this node's
+---@return string?
+function plan.hidden_data_advice(f, member)
+	if f.data_dir.state ~= "hidden" or not (f.cluster and member and member.started) then return nil end
+	return ("If etcd keeps exiting because its data is lost or damaged, stop the service on this node, run "
+		.. "`etcd-bootstrap evict --member %s --override not-proven-dead%s` on a healthy voter, move `member` out of etcd's "
+		.. "data directory on this node, and start the service again"):format(etcd.hex(member.id),
+		f.inventory and not f.inventory.complete and " --override incomplete-list" or "")
+end
+
 return plan

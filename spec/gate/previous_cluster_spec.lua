@@ -125,16 +125,16 @@ describe("previous-cluster", function()
 				{ true, previous = "member", answers = { b = { verdict = "unknown", code = "tls" } } },
 				{ true, marker = marker("a", true) },
 				{ true, marker = marker("adopted", true) },
-				{ false, marker = marker("c", true) },
+				{ true, marker = marker("c", true) }, -- its volume may have moved here
 				{ false, marker = marker("a", false) },
 				{ false, previous = "seen" },
 			} do
 				local starts = table.remove(case)
 				case.me, case.machines, case.disk, case.found = "a", { a = "live", b = "live", c = "dead" }, "hidden", found
 				local f = testing.facts(case)
+				f.data_dir.trial = {}
 				assert.same(starts and { "start", "permitted" } or { "wait", "data-dir" },
 					{ steady.decide(f).action, outcome(f, "start") }, found .. i)
-				if not starts and (f.marker or {}).confirmed then assert.matches("volume has moved", steady.decide(f).advice) end
 			end
 		end
 	end)

@@ -161,7 +161,7 @@ describe("oracle", function()
 		assert.same({}, adoption.search())
 	end)
 
-	it("removes only a failed launch's voter, and starts hidden data only as its own instance's member", function()
+	it("removes only a failed launch's voter, and gives hidden data peers only as its own instance's member", function()
 		assert.same({}, replacements.search())
 	end)
 

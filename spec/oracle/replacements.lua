@@ -52,19 +52,29 @@ local function failed_launch(launch, disk)
 	return f
 end
 
--- Whose member c is, and how the provider shows that. Node d has c's address.
+-- Whose member c is, and how the provider shows that. Node d has c's address. Unless the member is its `own`, its disk
+-- may be c's or empty, so it must start without peers. After a `trial` that has failed, it may evict c instead.
 local OWNERS = {
-	{ own = true }, -- it was adopted under another name
+	{}, -- it was adopted under another name
 	{ own = true, name = "c" },
-	{ own = true, name = "c", state = "dead", recorded = true },
+	{ name = "c", state = "dead", recorded = true },
 	{ state = "dead" },
-	{ state = "dead", recorded = true }, -- the state directory came with an image
+	{ state = "dead", recorded = true },
 	{ state = "dead", name = "c" },
 	{ state = "leaving" },
 	{ state = "unknown" },
 	{ forgotten = { "c" } },
 	{ discovery_failed = true },
+	{ discovery_failed = true, name = "c" },
 	{ incomplete = true },
+	{ state = "dead", trial = { quorum = true }, evicts = true },
+	{ forgotten = { "c" }, trial = { quorum = true }, evicts = true },
+	{ state = "dead", trial = { quorum = false } },
+	{ state = "dead", trial = { quorum = true, name = "earlier" } }, -- the member has run since
+	{ state = "dead", trial = { quorum = true, instance = "i-z" } },
+	{ state = "dead", trial = { quorum = true }, name = "c" }, -- a successful start would look the same
+	{ trial = { quorum = true }, name = "c" },
+	{ state = "live", name = "c", responds = true },
 }
 
 local function successor(owner, verdict)
@@ -73,12 +83,16 @@ local function successor(owner, verdict)
 	f.data_dir.state, f.inventory.gone, f.inventory.forgotten = "hidden", "unknown", owner.forgotten
 	f.me.name, f.inventory.instances[3].etcd_name = owner.name or "d", owner.name or "d"
 	f.inventory.instances[4] = owner.state and build.instance("c", owner.state, NO_ADDRESS)
-	f.journal.clusters[1] = owner.recorded and build.CLUSTER
+	f.journal.clusters[1] = (owner.recorded or owner.trial) and build.CLUSTER
+	f.data_dir.trial = owner.trial and build.with({ member_id = build.id "c", name = "c" }, owner.trial) or {}
+	f.probes["i-c"] = owner.responds and build.etcd("c", verdict, members)
 	f.probes["i-a"], f.probes["i-d"] = build.etcd("a", verdict, members), build.probe("d", "refused")
 	f.probes["i-b"] = verdict == "quorum" and build.etcd("b", verdict, members) or build.probe("b", "refused")
 	f.inventory.complete = not owner.incomplete
 	if owner.discovery_failed then f.inventory = nil end
-	return conclude.facts(f)
+	conclude.facts(f)
+	journal.note_dead(f.journal, f.cluster, f.inventory, f.now - 3600)
+	return f
 end
 
 -- What node d's state directory says about the unstarted member at its address, whose etcd may have voted already.
@@ -135,7 +149,13 @@ function replacements.search()
 		end
 	end
 	for _, verdict in ipairs { "quorum", "no-quorum", "founding" } do
-		for _, owner in ipairs(OWNERS) do expect(successor(owner, verdict), { action = "start" }, owner.own, "amnesia") end
+		for _, owner in ipairs(OWNERS) do
+			local f = successor(owner, verdict)
+			local permit = gate.check(f, { action = "start" })
+			if permit and not owner.own and not permit:take "start".without_peers then found[replacements.harms.amnesia] = true end
+			local evicts = owner.evicts and verdict == "quorum"
+			expect(f, evicts and { action = "remove", member = build.id "c" } or { action = "start" }, not owner.responds, "amnesia")
+		end
 		for _, join in ipairs(JOINS) do expect(interrupted_join(join, verdict), { action = "start" }, join.own, "amnesia") end
 	end
 	for _, first in ipairs(FIRST_UP) do expect(reboot(first), { action = "start" }, first.own, "amnesia") end

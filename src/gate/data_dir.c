@@ -46,28 +46,26 @@ const struct member *rule_slot(const struct view *v, uint64_t *cluster)
 	return NULL;
 }
 
-/* A successor can have a member's address without its disk.  With hidden data, only the provider
- * can tell. */
-static bool same_instance(const struct view *v, const struct member *m, struct why *why)
+bool rule_withholds_peers(const struct view *v, const struct member *m)
 {
-	const char *owner = seen_other_owner(v, m->name);
-
-	if (owner)
-		return rule_no(why,
-		    "cannot start as member %" PRIx64
-		    " (%s), which belongs to instance %s, because acknowledged writes could be "
-		    "lost. If its data volume has moved to this node, set the policy key "
-		    "`etcd.data_dir` to that directory for one start",
-		    m->id, m->name, owner);
+	if (v->data.state != DATA_HIDDEN || v->me.running || !m->started)
+		return false;
 	bool own_name = v->me.name && !strcmp(m->name, v->me.name);
-	if (!(own_name ? v->inventory.given : v->inventory.complete) && !v->nown && !v->me.running)
-		return rule_no(why,
-		    "cannot tell whether member %" PRIx64
-		    " (%s) belongs to this instance: %s. If this node has its data, set the policy "
-		    "key `etcd.data_dir` for one start. If that data is lost, run `etcd-bootstrap "
-		    "evict --member %" PRIx64 " --override not-proven-dead%s` on a healthy voter",
-		    m->id, m->name, seen_incomplete(v), m->id,
-		    v->inventory.given ? " --override incomplete-list" : "");
+	bool on_trial = m->id == v->data.trial.member && !strcmp(m->name, v->data.trial.name);
+
+	return !own_name || on_trial || seen_other_owner(v, m->name) ||
+	       !(v->inventory.given || v->nown);
+}
+
+/* Withholding the peers does not stop a copy of the disk on which that member still runs. */
+static bool runs_nowhere_else(const struct view *v, const struct member *m, struct why *why)
+{
+	for (size_t i = 0; i < v->nprobes; i++)
+		if (v->probes[i].verdict >= FOUNDING && v->probes[i].member == m->id)
+			return rule_no(why,
+			    "cannot start as member %" PRIx64 " (%s), which is running at %s; give "
+							      "each node its own name and address",
+			    m->id, m->name, v->probes[i].url);
 	return true;
 }
 
@@ -83,7 +81,7 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 		return true;
 	if (v->data.state == DATA_HIDDEN) {
 		if (m->started)
-			return same_instance(v, m, why);
+			return !rule_withholds_peers(v, m) || runs_nowhere_else(v, m, why);
 		/* This run's history, or the journal, stands for the claim. */
 		if (seen_among(v->added, v->nadded, m->id) || (m->id && v->configured == m->id))
 			return true;
@@ -188,13 +186,13 @@ static bool start_with_data(const struct view *v, struct why *why)
 	    v->data.path, v->data.cluster, v->u, v->data.path);
 }
 
-/* Whether the state directory or a confirmed marker shows that this node has been a member. */
+/* Whether the state directory or a confirmed marker shows that this node may be a member. */
 static bool was_member(const struct view *v)
 {
 	for (size_t i = 0; v->marker.confirmed && i < v->marker.list.n; i++) {
 		const struct founder *f = &v->marker.list.at[i];
 		const struct member m = { .name = f->name, .urls = f->urls };
-		if (seen_mine(v, &m) && !seen_other_owner(v, f->name))
+		if (seen_mine(v, &m))
 			return true;
 	}
 	return v->nown;

@@ -250,7 +250,7 @@ const char *seen_other_owner(const struct view *v, const char *name)
 {
 	bool own_name = v->me.name && !strcmp(name, v->me.name);
 
-	if (v->data.state != DATA_HIDDEN || v->me.running || (own_name && v->nown))
+	if (v->data.state != DATA_HIDDEN || v->me.running)
 		return NULL;
 	for (size_t i = 0; v->me.id && i < v->inventory.n; i++) {
 		const struct instance *in = &v->inventory.at[i];

@@ -75,6 +75,9 @@ void rule_append(struct why *why, const char *fmt, ...) __attribute__((format(pr
 
 /* data_dir.c: the slot that an etcd without data, or with data that cannot be seen, would take. */
 const struct member *rule_slot(const struct view *v, uint64_t *cluster);
+/* data_dir.c: whether hidden data may be a successor's empty disk instead of this member's.  etcd
+ * must then get no peers, so that it starts only on a WAL. */
+bool rule_withholds_peers(const struct view *v, const struct member *m);
 
 /* recovery.c */
 /* The rule marker, for a recovery. */

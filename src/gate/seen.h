@@ -140,7 +140,7 @@ const struct instance *seen_stranger_to(const struct view *v, const struct membe
  * list may be true of `lag` seconds before it was read. */
 bool seen_younger(const struct view *v, const struct member *m);
 /* With hidden data, returns the other instance that the provider knows by this member name, or
- * NULL.  If this node has that name too, its state directory must show that it is the member. */
+ * NULL. */
 const char *seen_other_owner(const struct view *v, const char *name);
 /* The name of the machine that speaks for a founder: its own, or, when the list proves that no
  * machine has that name any more, of the one at its address. It is the same one, or came after. */

@@ -271,6 +271,12 @@ static void read_data(struct reader *r, struct view *v)
 	v->data.misconfigured = field_flag(r, "misconfigured");
 	field_number(r, "applied", &v->data.applied);
 	v->data.founders = founders(r, "founders");
+	v->data.trial.name = "";
+	if (field_enter(r, "trial")) {
+		v->data.trial.member = field_id(r, "member_id");
+		v->data.trial.name = field_string(r, "name");
+		lua_pop(r->L, 1);
+	}
 	v->data.claimed = v->now;
 	field_number(r, "claimed", &v->data.claimed);
 	if (field_enter(r, "claim")) {

@@ -198,6 +198,10 @@ struct view {
 		struct claim claim;       /* what a disk is promised to that has saved nothing */
 		double claimed;           /* when that was written, on the wall clock */
 		const char *unready;      /* why a newer etcd must not start on it yet, or NULL */
+		struct {                  /* the member of a start without peers */
+			uint64_t member;  /* or 0 */
+			const char *name; /* that it had then */
+		} trial;
 	} data;
 	struct {                          /* what the machines would found now */
 		bool given;               /* the list allows one */

@@ -39,6 +39,7 @@ end
 local function is_number(value) return type(value) == "number" end
 local function is_table(value) return type(value) == "table" end
 local function is_death(value) return is_table(value) and is_number(value.at) end
+local function is_trial(value) return is_table(value) and is_id(value.member_id) and type(value.name) == "string" end
 
 local LISTS = { asked_remove = is_removal, clusters = is_id, asides = is_table }
 local MAPS = { dead_since = is_death, pending_since = is_number } -- by member id
@@ -60,6 +61,7 @@ end
 -- The journal from the decoded file; nil where the file holds none.
 local function journal_of(t)
 	local journal = { seen = is_id(t.seen) and t.seen or nil, member = is_id(t.member) and t.member or nil }
+	journal.trial = is_trial(t.trial) and t.trial or nil
 	for key, fits in pairs(LISTS) do
 		journal[key] = entries(t[key], fits, is_number)
 		if not journal[key] then return nil end

@@ -92,13 +92,15 @@ end
 local function start_unverified(f, member, cluster_id)
 	-- A peer without quorum may be too far behind to know that the member has started.
 	local advice = f.cluster and not member.started and f.journal.member and STALE_DATA or nil
+	local lost = plan.hidden_data_advice(f, member)
 	if member.started and member.name ~= f.me.name then
-		advice = ('That member is named %s, so etcd will run only on its data. If etcd exits with "cannot fetch cluster '
-			.. 'info", mount that data, or if it is lost, %s'):format(member.name, advise_override(f, member))
+		advice = ("That member is named %s, so etcd will run only on its data. %s"):format(member.name,
+			lost or "Without that data, this node can join only once the cluster has quorum")
 	end
+	local remark = advice or lost
 	return plan.of("start", ("this node is member %s of cluster %s; starting etcd although its data cannot be verified, "
 		.. "because the policy sets etcd.data_dir = false%s"):format(plan.hex(member.id), plan.hex(cluster_id),
-		advice and ". " .. advice or ""), { warn = member.started or advice ~= nil, advice = advice })
+		remark and ". " .. remark or ""), { warn = member.started or advice ~= nil, advice = advice })
 end
 
 -- Adds to a plan why this node does not start as its predecessor's member.
@@ -118,11 +120,6 @@ function join.hidden_vote(f)
 	for _, probe in pairs(f.probes) do
 		local down = probe.verdict == "no-quorum" or probe.verdict == "founding"
 		local members = down and probe.members or {}
-		local predecessor, instance = facts.predecessor(f, members)
-		if predecessor then
-			return instead_of_start(plan.wait("this node can join only once the cluster has quorum",
-				{ advice = "start etcd on the stopped members" }), predecessor, instance)
-		end
 		local own, may_bootstrap = nil, f.found == "refused" and not (f.marker and f.marker.confirmed)
 		for _, member in ipairs(members) do
 			if facts.is_own(f, member) and (member.started or configured_earlier(f, member)) then own = own or member end

@@ -62,7 +62,9 @@ end
 
 -- What this machine's disk holds now -> DataDir
 function look.disk(run)
-	return datadir.read(run.place, run.state:last())
+	local data = datadir.read(run.place, run.state:last())
+	if data.state == "hidden" then data.trial = run.state:journal().trial or {} end
+	return data
 end
 
 -- Seconds until the deadline.
