@@ -2,7 +2,9 @@
 -- SPDX-License-Identifier: MIT
 
 local clusters = require "facts.clusters"
+local facts = require "sdk.facts"
 local liveness = require "facts.liveness"
+local plan = require "sdk.plan"
 local tables = require "util.tables"
 
 ---What a node's probe and its provider show.
@@ -39,6 +41,13 @@ function advice.split(message)
 	return fault or message, rest
 end
 
+---With etcd.data_dir = false, returns how this node rejoins if its data is lost.
+---@param f Facts?
+---@return string?
+function advice.hidden_data(f)
+	return f and f.data_dir.state == "hidden" and plan.hidden_data_advice(f, facts.own_member(f)) or nil
+end
+
 ---Returns how to get etcd started on this node. Nothing shows whether a stopped unit has tried to, so it covers that.
 ---@param s Evidence
 ---@return string
@@ -49,6 +58,7 @@ function advice.start_here(s)
 	end
 	local text = "start the service (etcd-bootstrap run or supervise). If it has been started, read its log and etcd's to "
 		.. "see why etcd is not running"
+	text = table.concat({ text, advice.hidden_data(f) }, ". ")
 	if not host.root_only then return text end
 	return ("%s. Only root can write to %s: if the service runs as another user, as the packaged unit does, make that "
 		.. "user the owner"):format(text, table.concat(host.root_only, ", "))

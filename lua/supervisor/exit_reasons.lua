@@ -98,6 +98,10 @@ local ADVICE = {
 	members = "--initial-cluster does not match the cluster's member list, and will be regenerated",
 }
 
+-- With etcd.data_dir = false, `repair` does not work, and an empty node does not replace its member.
+local HIDDEN_DATA = "This node's data is lost or damaged. Its member must be evicted before you move `member/` out of "
+	.. "DATA_DIR"
+
 -- The first three are for exits that no rule matches.
 exit_reasons.CLASSES = { "crash", "killed", "ended", "hung" }
 for name in pairs(ADVICE) do table.insert(exit_reasons.CLASSES, name) end
@@ -181,7 +185,8 @@ function exit_reasons.read(how, text, worked, data_dir)
 	end
 	if rule then
 		local directory = data_dir and "the data directory " .. data_dir or "etcd's data directory"
-		local advice = (rule.advice or ADVICE[rule.class]):gsub("DATA_DIR", { DATA_DIR = directory })
+		local hidden = data_dir == false and rule.class == "data" and HIDDEN_DATA
+		local advice = (hidden or rule.advice or ADVICE[rule.class]):gsub("DATA_DIR", { DATA_DIR = directory })
 		local cause = ("%s: %s"):format(exited, line)
 		return { class = rule.class, answer = NEEDS_OPERATOR[rule.class] and "person" or "again", cause = cause,
 			why = cause .. ". " .. advice }

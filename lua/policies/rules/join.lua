@@ -94,8 +94,8 @@ local function start_unverified(f, member, cluster_id)
 	local advice = f.cluster and not member.started and f.journal.member and STALE_DATA or nil
 	local lost = plan.hidden_data_advice(f, member)
 	if member.started and member.name ~= f.me.name then
-		advice = ("That member is named %s, so etcd will run only on its data. %s"):format(member.name,
-			lost or "Without that data, this node can join only once the cluster has quorum")
+		advice = ("That member is named %s, so etcd starts only if it has that member's data. %s"):format(
+			member.name, lost or "Without that data, this node can join only once the cluster has quorum")
 	end
 	local remark = advice or lost
 	return plan.of("start", ("this node is member %s of cluster %s; starting etcd although its data cannot be verified, "

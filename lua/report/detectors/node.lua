@@ -56,7 +56,7 @@ local function add_blocked(s, status, detail, add, code)
 	local person, exit = status.person, status.last_exit
 	local step = s.turn and s.turn.plan.reason == person and s.turn.plan or {}
 	local exited = exit and (not person or person == exit.reason)
-	local problem = add(code, detail, step.advice)
+	local problem = add(code, detail, step.advice or exited and advice.hidden_data(s.facts) or nil)
 	problem.because = step.cause or exited and attribution.of_exit(s.host, exit)
 		or attribution.of_file_error(s.host, detail)
 	return problem

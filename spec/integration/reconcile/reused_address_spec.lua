@@ -35,13 +35,72 @@ describe("with etcd.data_dir = false", function()
 		w:machine("d", { address = w:address "c" })
 		w:list { "a", "b", { "c", state = "dead" }, "d" }
 		hide_data(w)
-		w:boot("d"):says "only once the cluster has quorum. If that member's data volume has moved"
-		world.invariant(assert.is_nil, w:output "d")
+		local function exits_without_data()
+			assert.matches("cannot fetch cluster info", (select(2, output_of(w:boot "d"))))
+			world.invariant(assert.is_falsy, w:has_log "d")
+		end
+		exits_without_data()
 		w:boot "b"
+		w:must_work "a"
+		exits_without_data() -- the start without quorum has shown nothing
+		w:boot "d"
 		w:converge "a b d"
 		world.invariant(assert.not_equal, old, w:members("a").by.d.id)
 		w:must_get("d", "key", "value")
 	end)
+
+	world.it("members keep their IDs if their addresses and volumes move to new instances", function(w)
+		w:founded "a b c"
+		w:must_put("a", "key", "value")
+		local before, list = w:members("a").by, { "a" }
+		local function move(old, new)
+			w:kill(old)
+			w:machine(new, { address = w:address(old) }).data = w.machines[old].data
+			table.insert(list, { old, state = "dead" })
+			hide_data(w)
+		end
+		move("b", "d")
+		move("c", "e")
+		w:list { "d", "e", table.unpack(list) }
+		w:boot_all "d e"
+		w:converge "a d e"
+
+		move("e", "f") -- with the state directory, so that no number of failed starts evicts the member
+		world.succeed("cp", "-a", w.machines.e.dir .. "/state", w.machines.f.dir)
+		w:list { "d", "f", table.unpack(list) }
+		w:must_work "a"
+		for _ = 1, 2 do assert.equal(0, (w:ends("f", { "--no-exec" }))) end
+		assert.equal("f=" .. w:peer "f", w:env("f").ETCD_INITIAL_CLUSTER)
+		w:boot "f"
+		w:converge "a d f"
+		local after = w:members("a").by
+		world.invariant(assert.same, { before.b.id, before.c.id }, { after.d.id, after.f.id })
+		w:must_get("f", "key", "value")
+	end)
+
+	for _, command in ipairs { "run", "supervise" } do
+		world.it("the first advice brings back a follower that has lost its disk, under " .. command, function(w)
+			w:founded "a b c"
+			w:lead("a", "a b c")
+			w:must_put("c", "key", "value")
+			w:kill "c"
+			w:wipe "c"
+			hide_data(w)
+			w:boot("c", { verb = command }):says "is out of range"
+			local advised = world.wait(function()
+				local _, text = output_of(w:beside("c", "diagnose"))
+				assert.not_matches("etcd%-bootstrap repair", text)
+				local words = { text:match "what to do:.-stop the service[^`]*`etcd%-bootstrap evict (%S+) (%S+) (%S+) (%S+)`[^`]*move `member`" }
+				return words[1] and words, text
+			end, 30, "the advice")
+			w:stop "c"
+			assert.equal(0, w:beside("a", "evict", advised):exit())
+			assert(os.rename(w.machines.c.data .. "/member", w.root .. "/member"))
+			w:boot("c", { verb = command })
+			w:converge "a b c"
+			w:must_get("c", "key", "value")
+		end)
+	end
 
 	world.it("a node runs as a member of an unknown name only if it has that member's data", function(w)
 		w:founded "a b c"
@@ -50,7 +109,7 @@ describe("with etcd.data_dir = false", function()
 		w:kill "c"
 		local renamed = w:machine("d", { address = w:address "c" })
 		renamed.data = w.machines.c.data
-		w:list { "a", "b", "d" }
+		w:list { "a", "b", "d", complete = false }
 		hide_data(w)
 		w:boot "d"
 		w:converge "a b d"
