@@ -34,7 +34,7 @@ ExecStartPost=-+/bin/sh -c ${START_GUARD}
 ExecStopPost=-+/bin/sh -c ${START_GUARD}
 ]]
 
-local UNWRITABLE = [[; test -w "$record" || echo "cannot write $record, so this job is unguarded" >&2]]
+local UNWRITABLE = [[; test -n "$record" || echo "cannot write to /etc, so this unit is unguarded" >&2]]
 
 -- A word of ExecStart=, where systemd also replaces $NAME, but in the first.
 local function word(text, i)

@@ -84,7 +84,8 @@ end
 -- Returns whether etcd serves.
 local function start(node, job)
 	local env = START[node.name](job)
-	if not env or has_wal(node) then return env ~= nil end
+	if not env or fs.stat(node.place.path .. "/proxy") then return false end
+	if has_wal(node) then return true end
 	if env.ETCD_INITIAL_CLUSTER == SELF and env.ETCD_INITIAL_CLUSTER_STATE == "existing" then return false end
 	assert.is_nil(node.created[node.id], "an empty disk has become its old member")
 	assert.same({ PEERS, node.id > 101 and "existing" or "new" }, { env.ETCD_INITIAL_CLUSTER, env.ETCD_INITIAL_CLUSTER_STATE })
@@ -138,6 +139,16 @@ for name in pairs(START) do
 			assert.is_true(start(node, previous))
 			lose_disk(node)
 			assert.is_false(start(node, job))
+		end)
+
+		it("fences an empty data directory before the first start, until the data arrives", function()
+			local node = new_node(name, here.dir)
+			local job, member = run(node), node.place.path .. "/member"
+			mount(node, node.place.path)
+			assert(os.rename(member, here.dir .. "/away"))
+			assert.is_false(start(node, job))
+			assert(os.rename(here.dir .. "/away", member))
+			assert.is_true(start(node, job))
 		end)
 
 		it("ignores a claim that the volume has covered, once it has seen the WAL", function()

@@ -1,7 +1,7 @@
 -- The fence: a file in the data directory that makes etcd exit before it opens the data, whoever starts it.
 --
--- etcd 3.4 to 3.7 refuse a data directory with entries named both `member` and `proxy`. A v2 proxy made a directory of
--- that name, so a regular file is ours.
+-- etcd 3.4 to 3.7 exit if the data directory has a regular file named `proxy`. They take it for the directory of a v2
+-- proxy, which must not be beside `member`.
 --
 -- Invariant: the fence changes no data, and is gone once that data is replaced or the safety gate lets it start.
 -- SPDX-License-Identifier: MIT

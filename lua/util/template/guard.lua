@@ -9,7 +9,7 @@ local tables = require "util.tables"
 
 ---@class StartGuard
 ---@field script string  shell commands on one line, which export the variables that withhold the peers
----@field record string  the path of a file in which `script` also saves those variables
+---@field record string  the path of a file in which `script` also saves those variables. If it cannot, $record is empty
 ---@field test string  a shell command on one line, which succeeds if it finds a WAL or this member's claim
 ---@field refusal string  the message for a failed test, quoted for a shell
 ---@field member string  the member ID in hexadecimal
@@ -34,10 +34,14 @@ local RECORDS = "/etc/etcd-start-guard"
 -- A job that finds nothing may have lost its disk, or may not see what etcd sees. The record decides: it exists once
 -- any job has found the claim, or this one a WAL. A user who cannot keep a record, but may write to the data directory,
 -- is taken to see it. A claim that remains after etcd's exit, when systemd sets SERVICE_RESULT, cancels the record.
+--
+-- A job without a record may also be ahead of a late mount. So it puts a fence (see etcd/storage/fence.lua) into a data
+-- directory without data, which stops etcd only if that is the directory that etcd sees too.
 local SCRIPT = ([[
-wal=@wal; claim=$wal/claim.json; record=@record; found=; state=existing; peers=@peers;
+data=@data; wal=@wal; claim=$wal/claim.json; record=@record; found=; state=existing; peers=@peers;
 create() { test -e "$1" || { touch "$1" && sync "$1" @records; } 2>/dev/null || true; };
 mkdir -p @records 2>/dev/null || true;
+test -e "$data"/member && grep -qsx 'no data' "$data"/proxy && rm -f "$data"/proxy || true;
 for file in "$wal"/*.wal "/proc/${MAINPID:-0}/root$wal"/*.wal; do test -f "$file" && found=wal; done;
 if test -n "$found"; then touch "$record.wal" 2>/dev/null || true;
 elif test -f "$claim" && ! test "$record.wal" -nt "$claim"; then
@@ -46,18 +50,20 @@ elif test -f "$claim" && ! test "$record.wal" -nt "$claim"; then
 	if grep -qs '"kind": *"join"' "$claim"; then peers=;
 	elif grep -qs '"kind": *"founding"' "$claim" && test "$member" = @member; then state=; peers=; fi;
 	if test -n "${SERVICE_RESULT:-}" && test "$member$peers" = @member; then rm -f "$record"; record=/dev/null; fi;
-elif @first && ! test -e "$record" && { test -w @records/. || ! { test -w @data || test -w @parent; }; }; then
+elif @first && ! test -e "$record" && { test -w @records/. || ! { test -w "$data" || test -w @parent; }; }; then
 	state=; peers=; record=/dev/null; printf '%s\n' @blind >&2;
+	(test "$wal" = "$data/member/wal" && cd "$data" && ! ls -d member && ! ls -d proxy && set -C &&
+		echo no data >proxy) >/dev/null 2>&1 || true;
 else printf '%s\n' @lost >&2; fi;
 create "$record";
-! test -f @data/proxy || printf '%s\n' @fenced >&2;
+test -z "$found" || ! test -f "$data"/proxy || printf '%s\n' @fenced >&2;
 test -z "$state" || export ETCD_INITIAL_CLUSTER_STATE="$state";
 test -z "$peers" || export ETCD_INITIAL_CLUSTER="$peers";
 printf '%s\n' "${state:+ETCD_INITIAL_CLUSTER_STATE=$state}" "${peers:+ETCD_INITIAL_CLUSTER=$peers}"
-	2>/dev/null >"$record" || true]]):gsub("\n\t*", " ")
+	2>/dev/null >"$record" || record=]]):gsub("\n\t*", " ")
 
-local BLIND = "this job has never seen etcd's WAL directory, so it is unguarded against a lost disk. Once etcd has "
-	.. "started, run etcd-bootstrap run --no-exec with the policy again, and load the new job"
+local BLIND = "this job has never seen etcd's WAL directory. If etcd exits, mount the volume. If it starts, the job "
+	.. "may be unguarded against a lost disk: run etcd-bootstrap run --no-exec with the policy again, and load the new job"
 local LOST = "found no WAL in %s, so etcd gets no peers, and exits unless it finds its data. If it exits, mount the "
 	.. "volume. If the data is lost, run etcd-bootstrap run --no-exec with the policy again, and load the new job"
 local FENCED = "etcd will exit, because its cluster was replaced. etcd-bootstrap run --no-exec names the next step"

@@ -5,6 +5,7 @@ local busted = require "busted"
 local cluster = require "spec.integration.cluster"
 local datadir = require "etcd.storage.datadir"
 local fence = require "etcd.storage.fence"
+local fs = require "core.fs"
 local world = require "spec.integration.world"
 
 for _, version in ipairs { "3.4", "3.5", "3.6", "3.7" } do
@@ -21,7 +22,7 @@ for _, version in ipairs { "3.4", "3.5", "3.6", "3.7" } do
 		table.insert(argv, binary)
 		local function exits_with(text)
 			local etcd = w:process("c", argv)
-			assert.equal(1, etcd:exit())
+			assert.not_equal(0, etcd:exit())
 			assert.matches(text, etcd:log())
 		end
 
@@ -33,7 +34,11 @@ for _, version in ipairs { "3.4", "3.5", "3.6", "3.7" } do
 		etcd:kill "KILL"
 		etcd:exit()
 
-		world.succeed("rm", "-r", place.path)
+		world.succeed("rm", "-r", place.path .. "/member")
+		assert(fence.create(place, "not mounted"))
+		exits_with "proxy"
+		assert.same({ "proxy" }, fs.list(place.path))
+		assert(fence.remove(place))
 		for _ = 1, 2 do exits_with "cannot fetch cluster info" end
 		local left = datadir.read(place)
 		assert.same({ "empty" }, { left.state, left.interrupted })
