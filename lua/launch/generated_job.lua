@@ -8,10 +8,13 @@ local guard = require "util.template.guard"
 local lazy = require "util.lazy"
 local log = require "core.log"
 local tables = require "util.tables"
+local drop_ins = lazy "launch.drop_ins"
 local program = lazy "launch.program"
 local sample_output = lazy "launch.sample_output"
 
 local generated_job = {}
+
+local LOAD = "load the new job (with systemd: `systemctl daemon-reload`)"
 
 -- The last start counts too, because its job may have been named by --output.
 ---@param run Run
@@ -27,6 +30,14 @@ local function is_etcd_itself(command)
 	return file and file:read(4) == "\127ELF"
 end
 
+-- Returns what may come between the job and etcd. It is a guess, and only for a note.
+local function intermediary(command, texts)
+	for path in pairs(texts) do
+		if path:find "%.service$" and drop_ins.commands(path).ExecStart then return "a drop-in's ExecStart=" end
+	end
+	return not is_etcd_itself(command) and command or nil
+end
+
 ---Logs what the start guard cannot cover in the outputs that were just written.
 ---@param run Run
 ---@param config Config
@@ -40,12 +51,13 @@ function generated_job.report_unguarded(run, config, texts)
 	if not tables.any(texts, guard.has_script) then return end
 	local argv = config.exec or { "etcd" }
 	if program.config_file(argv, config.env) then return warn "etcd reads its peers from a configuration file" end
-	if is_etcd_itself(argv[1]) then return end
+	local wrapper = intermediary(argv[1], texts)
+	if not wrapper then return end
 	log.info(("the generated job is unguarded against a lost disk unless %s passes the job's ETCD_INITIAL_CLUSTER and "
-		.. "ETCD_INITIAL_CLUSTER_STATE on to etcd"):format(argv[1]))
+		.. "ETCD_INITIAL_CLUSTER_STATE on to etcd"):format(wrapper))
 	if not config.claimed then return end
-	log.warn(("if the job cannot read %s before it executes %s, it is unguarded against a lost disk. In that case, repeat "
-		.. "this command once etcd has started, and load the new job"):format(run.place.wal, argv[1]))
+	log.warn(("the job may not see %s as etcd does, and is then unguarded against a lost disk. To rule that out, repeat "
+		.. "this command once etcd has started, and %s"):format(run.place.wal, LOAD))
 end
 
 ---Keeps the job from starting the data of a replaced cluster.
@@ -64,23 +76,27 @@ function generated_job.fence(run, f)
 	end
 end
 
+local function steps_to_start(run)
+	return ("run `%s`, %s, start it, and run `%s`"):format(command_line(run.policy, "run", "--no-exec"), LOAD,
+		command_line(run.policy, "finish"))
+end
+
 ---Warns, in a recovery or restore, that the other nodes' jobs would start the old cluster.
 ---@param run Run
 ---@param remedy string?  what replaces the old data on those nodes; by default, they rejoin
 function generated_job.warn_of_others(run, remedy)
 	if not exists(run) then return end
-	remedy = remedy or ("run `%s`"):format(command_line(run.policy, "recover", "--rejoin", "--yes"))
+	remedy = remedy or ("run `%s` if it has old data"):format(command_line(run.policy, "recover", "--rejoin", "--yes"))
 	log.warn(("the other nodes' generated jobs start etcd without `run`. If a majority of the old members start, two "
-		.. "clusters take writes. Stop those jobs, and bring back nodes that are down one at a time. On each, stop the job, "
-		.. "%s, run `%s`, and load and start the new job"):format(remedy, command_line(run.policy, "run", "--no-exec")))
+		.. "clusters take writes. Stop those jobs, and bring back nodes that are down one at a time. On each node, stop "
+		.. "the job, %s, %s"):format(remedy, steps_to_start(run)))
 end
 
 ---Returns how to start etcd on this node after its data was replaced or moved aside.
 ---@param run Run
 ---@return string
 function generated_job.advise_start(run)
-	if not exists(run) then return "start the service that runs etcd" end
-	return ("run `%s`, and load and start the new job"):format(command_line(run.policy, "run", "--no-exec"))
+	return exists(run) and steps_to_start(run) or "start the service that runs etcd"
 end
 
 return generated_job

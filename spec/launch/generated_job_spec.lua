@@ -54,7 +54,7 @@ describe("launch.generated_job", function()
 
 	for name, case in pairs {
 		["nothing for etcd itself"] = { "^$", "\127ELF" },
-		["a wrapper that is named etcd"] = { "passes the job's.*if the job cannot read /data/member/wal", "#!/bin/sh" },
+		["a wrapper that is named etcd"] = { "passes the job's.*may not see /data/member/wal", "#!/bin/sh" },
 		["a configuration file"] = { "unguarded, because etcd reads its peers from", "\127ELF", "--config-file=/etcd.yaml" },
 		["hidden data"] = { "unguarded, because the policy sets etcd.data_dir = false", "\127ELF", hidden = true },
 	} do

@@ -70,7 +70,7 @@ local function review(run, f, options)
 		if refusal then return abort(status, refusal) end
 		cluster_report.nodes(job)
 	end
-	generated_job.warn_of_others(run)
+	if options.cluster or not options.yes then generated_job.warn_of_others(run) end
 	local binary, message = rebuild.tools(run)
 	return not binary and abort(options.yes and exit.FAILED or exit.REFUSED, message) or nil, binary
 end
@@ -119,6 +119,7 @@ local function recover(node, run, first, binary, options)
 	io.stdout:write(("\nRecovered revision %d as cluster %s. Nodes without data join by themselves.\n"
 		.. "On every other node that has old data, run:\n  %s\n"):format(staged.revision, etcd.hex(id),
 		command_line(run.policy, "recover", "--rejoin", "--yes"))):flush()
+	generated_job.warn_of_others(run)
 	return exit.OK, id
 end
 

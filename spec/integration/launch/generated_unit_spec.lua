@@ -89,10 +89,23 @@ describe("a generated unit", function()
 			node.start "cannot fetch cluster info"
 			node.reboot "cannot fetch cluster info"
 			world.invariant(assert.is_nil, (fs.stat(node.volume .. "/member/wal")))
-			node.join()
+			assert.equal(setup.exec ~= nil or (setup.drop_in or ""):find "ExecStart=" ~= nil, node.join():find "unguarded" ~= nil)
 			w:stop "c" -- removes its cgroup
 		end)
 	end
+
+	world.it("waits for a late mount before its first start", function(w)
+		w:list { "a" }
+		local setup = {}
+		local node = new_node(w, "a", setup)
+		node.command(0, "run", "--no-exec")
+		node.reboot "never seen.*proxy.*never seen"
+		world.invariant(assert.is_nil, (fs.stat(w.machines.a.data .. "/member")))
+		setup.fstab = true
+		node.reboot()
+		w:must_put("a", "key", "value")
+		w:stop "a"
+	end)
 
 	world.it("leaves a lost disk as evidence against an empty cluster", function(w)
 		w:list { "a" }
