@@ -146,7 +146,9 @@ for name in pairs(START) do
 			local job, member = run(node), node.place.path .. "/member"
 			mount(node, node.place.path)
 			assert(os.rename(member, here.dir .. "/away"))
+			here:write("volume/member/snap/db", "left by a failed start")
 			assert.is_false(start(node, job))
+			lose_disk(node)
 			assert(os.rename(here.dir .. "/away", member))
 			assert.is_true(start(node, job))
 		end)

@@ -35,13 +35,14 @@ local RECORDS = "/etc/etcd-start-guard"
 -- any job has found the claim, or this one a WAL. A user who cannot keep a record, but may write to the data directory,
 -- is taken to see it. A claim that remains after etcd's exit, when systemd sets SERVICE_RESULT, cancels the record.
 --
--- A job without a record may also be ahead of a late mount. So it puts a fence (see etcd/storage/fence.lua) into a data
--- directory without data, which stops etcd only if that is the directory that etcd sees too.
+-- A job without a record may also be ahead of a late mount. So it puts a fence (see etcd/storage/fence.lua) into an
+-- unmounted data directory that is empty, or has only the database of a failed start. That stops etcd only if it sees
+-- the same directory.
 local SCRIPT = ([[
 data=@data; wal=@wal; claim=$wal/claim.json; record=@record; found=; state=existing; peers=@peers;
 create() { test -e "$1" || { touch "$1" && sync "$1" @records; } 2>/dev/null || true; };
 mkdir -p @records 2>/dev/null || true;
-test -e "$data"/member && grep -qsx 'no data' "$data"/proxy && rm -f "$data"/proxy || true;
+test -e "$wal" && grep -qsx 'no data' "$data"/proxy && rm -f "$data"/proxy || true;
 for file in "$wal"/*.wal "/proc/${MAINPID:-0}/root$wal"/*.wal; do test -f "$file" && found=wal; done;
 if test -n "$found"; then touch "$record.wal" 2>/dev/null || true;
 elif test -f "$claim" && ! test "$record.wal" -nt "$claim"; then
@@ -52,8 +53,8 @@ elif test -f "$claim" && ! test "$record.wal" -nt "$claim"; then
 	if test -n "${SERVICE_RESULT:-}" && test "$member$peers" = @member; then rm -f "$record"; record=/dev/null; fi;
 elif @first && ! test -e "$record" && { test -w @records/. || ! { test -w "$data" || test -w @parent; }; }; then
 	state=; peers=; record=/dev/null; printf '%s\n' @blind >&2;
-	(test "$wal" = "$data/member/wal" && cd "$data" && ! ls -d member && ! ls -d proxy && set -C &&
-		echo no data >proxy) >/dev/null 2>&1 || true;
+	(test "$wal" = "$data/member/wal" && cd "$data" && ! mountpoint -q . && ! ls -d member/wal && ! ls -d proxy &&
+		{ ! ls -d member || test -e member/snap/db; } && set -C && echo no data >proxy) >/dev/null 2>&1 || true;
 else printf '%s\n' @lost >&2; fi;
 create "$record";
 test -z "$found" || ! test -f "$data"/proxy || printf '%s\n' @fenced >&2;

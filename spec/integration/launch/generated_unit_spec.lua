@@ -101,6 +101,7 @@ describe("a generated unit", function()
 		node.command(0, "run", "--no-exec")
 		node.reboot "never seen.*proxy.*never seen"
 		world.invariant(assert.is_nil, (fs.stat(w.machines.a.data .. "/member")))
+		world.succeed("rm", "-r", node.volume .. "/member") -- as if `run` had been called before the mount
 		setup.fstab = true
 		node.reboot()
 		w:must_put("a", "key", "value")
