@@ -63,8 +63,9 @@ static bool runs_nowhere_else(const struct view *v, const struct member *m, stru
 	for (size_t i = 0; i < v->nprobes; i++)
 		if (v->probes[i].verdict >= FOUNDING && v->probes[i].member == m->id)
 			return rule_no(why,
-			    "cannot start as member %" PRIx64 " (%s), which is running at %s; give "
-							      "each node its own name and address",
+			    "cannot start as member %" PRIx64
+			    " (%s), which is running at %s; give each node its own name and "
+			    "address",
 			    m->id, m->name, v->probes[i].url);
 	return true;
 }
