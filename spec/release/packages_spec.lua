@@ -98,11 +98,12 @@ describe("make dist", function()
 
 	it("builds an rpm that does the same on a host without systemd-sysusers", function()
 		furnish("/usr/bin/getent", "/usr/sbin/groupadd", "/usr/sbin/useradd")
-		assert.is_nil(run { "rpm", "--root", root, "-qp", "--requires", "--recommends", RPM }:find "etcd")
-		assert.equal(release.version, run { "rpm", "--root", root, "-qp", "--queryformat", "%{VERSION}", RPM })
-		run { "rpm", "--root", root, "--nodeps", "--install", RPM }
+		local function rpm(...) return run { "rpm", "--root", root, "--dbpath", "/var/lib/rpm", ... } end
+		assert.is_nil(rpm("-qp", "--requires", "--recommends", RPM):find "etcd")
+		assert.equal(release.version, rpm("-qp", "--queryformat", "%{VERSION}", RPM))
+		rpm("--nodeps", "--install", RPM)
 		assert_installed()
-		run { "rpm", "--root", root, "--erase", "etcd-bootstrap" }
+		rpm("--erase", "etcd-bootstrap")
 		assert_removed()
 	end)
 end)
