@@ -57,6 +57,19 @@ local function ip_address(value)
 	return nil, parsed
 end
 
+local function ip_addresses(value)
+	local wanted, list = "a list of IP addresses", {}
+	if type(value) ~= "table" then return wanted end
+	for key in pairs(value) do
+		if math.type(key) ~= "integer" or key < 1 or key > #value then return wanted, nil, "the key " .. check.shown(key) end
+	end
+	for i = 1, #value do
+		list[i] = type(value[i]) == "string" and net.address(value[i])
+		if not list[i] then return wanted, nil, ("%s as item %d"):format(check.shown(value[i]), i) end
+	end
+	return nil, list
+end
+
 local function host_name(value)
 	local url = type(value) == "string" and net.url("http://" .. value .. ":1")
 	if not url or url.host == "" then return "a host name" end
@@ -93,7 +106,7 @@ local INVENTORY = {
 }
 local INSTANCE = {
 	id = line, name = line, address = ip_address, addresses = check.table, tags = tags, why = line,
-	by_hostname = check.boolean,
+	by_hostname = check.boolean, other_addresses = check.table,
 	zone = { line, default = "" }, region = { line, default = "" },
 	launched = { time, default = 0 }, since = { time, default = 0 },
 	state = { check.one_of("booting", "live", "leaving", "dead", "unknown"), default = "live" },
@@ -101,6 +114,9 @@ local INSTANCE = {
 local ADDRESSES = {
 	private_v4 = ip_address, private_v6 = ip_address, public_v4 = ip_address, public_v6 = ip_address,
 	hostname = host_name,
+}
+local OTHER_ADDRESSES = {
+	private_v4 = ip_addresses, private_v6 = ip_addresses, public_v4 = ip_addresses, public_v6 = ip_addresses,
 }
 
 -- A copy of a table as its fields have it -> copy | nil, message, code; the message begins with `what`
@@ -129,6 +145,11 @@ local function instance(i, t)
 	if not made then return bad("%s", why) end
 	made.addresses, why = read(what .. "addresses: ", made.addresses or {}, ADDRESSES)
 	if not made.addresses then return bad("%s", why) end
+	if made.other_addresses then
+		made.other_addresses, why = read(what .. "other_addresses: ", made.other_addresses, OTHER_ADDRESSES)
+		if not made.other_addresses then return bad("%s", why) end
+		if not next(made.other_addresses) then made.other_addresses = nil end
+	end
 	if made.address then made.addresses[made.address:find ":" and "private_v6" or "private_v4"] = made.address end
 	made.id = made.id or made.name or t.address or ""
 	if made.id == "" then return bad("%sthis list entry needs an `id`, `name` or `address` field", what) end
@@ -231,6 +252,11 @@ local function check_self(id, instances, source)
 			if address == at then return one.id end
 		end
 	end
+	local holders = tables.filter(at and instances or {}, function(one)
+		return one.state ~= "dead"
+			and tables.any(one.other_addresses or {}, function(list) return tables.contains(list, at) end)
+	end)
+	if #holders == 1 then return holders[1].id end
 	local why = ("this node, %s, is not in the instance list (%s); check %s")
 		:format(check.shown(id), listed(instances), SELF_FIELD[source] or "the provider's filter and its option `self`")
 	return nil, why, "conflict"
@@ -355,8 +381,9 @@ function inventory.parse(text)
 	if #t.instances > inventory.MAX_INSTANCES then return too_many() end
 	for i, one in ipairs(t.instances) do
 		if type(one) == "string" then t.instances[i] = { address = one } end
-		if type(one) == "table" then filled(one) end
-		if type(one) == "table" and type(one.addresses) == "table" then filled(one.addresses) end
+		for _, part in pairs(type(one) == "table" and { one, one.addresses, one.other_addresses } or {}) do
+			if type(part) == "table" then filled(part) end
+		end
 	end
 	return t
 end

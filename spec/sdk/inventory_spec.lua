@@ -21,7 +21,20 @@ describe("inventory", function()
 		assert.same({ private_v6 = "fd00::1" }, assert(instance { id = "b", address = "FD00:0::1" }).instances[2].addresses)
 	end)
 
+	it("lets instances share their other addresses, and finds this node by one that is not shared", function()
+		local function with_self(self)
+			return inventory { self = self, instances = {
+				{ id = "a", address = "10.0.0.1", other_addresses = { private_v4 = { "10.0.0.100" } } },
+				{ id = "b", address = "10.0.0.2", other_addresses = { private_v4 = { "10.0.0.100" }, private_v6 = { "FD00:0::2" } } },
+			} }
+		end
+		assert.equal("b", assert(with_self "fd00::2").self)
+		assert.is_nil((with_self "10.0.0.100"))
+	end)
+
 	local wrong = {
+		{ { id = "b", other_addresses = { private_v4 = "10.0.0.1" } }, "other_addresses: private_v4: expected a list of IP" },
+		{ { id = "b", other_addresses = { private_v4 = { "10.0.0.1", "b" } } }, '"b" as item 2' },
 		{ { id = "b", state = "runing" }, "b: state: expected one of .*, got \"runing\"" },
 		{ { id = "b", state = "lve" }, "did you mean live%?" },
 		{ { id = "a" }, "two instances have the id \"a\"" },
