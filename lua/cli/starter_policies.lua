@@ -168,7 +168,7 @@ vsphere {
 		server = "vcenter.example.com",
 		ca = pki .. "vcenter-ca.crt",
 		user = "etcd@vsphere.local", -- read-only access is enough
-		password_file = "/etc/etcd/vsphere-password",
+		password_file = "/etc/etcd/vsphere-password", -- in vsphere.local, it expires after 90 days by default
 		environment = "prod",
 		role = "etcd",
 		desired = 3,

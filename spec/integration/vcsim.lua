@@ -73,21 +73,31 @@ function Vcsim:unregister(n)
 	world.wait(function() return pcall(self.act, self, n, "UnregisterVM") end, 10, "machine " .. n .. " is off")
 end
 
---- Gives a machine's reference a tag of vSphere's.
+--- Calls the Automation API as an administrator, and returns the response's value.
+function Vcsim:rest(method, path, body)
+	if path ~= "session" then self.session = self.session or self:rest("POST", "session") end
+	local response = assert(http.request {
+		url = "https://" .. self.server .. "/rest/com/vmware/cis/" .. path, method = method, tls = { verify = false },
+		body = json.encode(body or {}), headers = self.session and { ["vmware-api-session-id"] = self.session }
+			or { Authorization = "Basic " .. crypto.base64(vcsim.user .. ":" .. vcsim.password) },
+	})
+	assert(response.status == 200, response.body)
+	return (json.decode(response.body) or {}).value
+end
+
+--- Creates a tag in an existing category, attaches it to VM number n, and returns its ID.
+function Vcsim:attach(n, category_id, name)
+	local tag = self:rest("POST", "tagging/tag", { create_spec = { name = name, category_id = category_id } })
+	self:rest("POST", "tagging/tag-association?~action=attach-multiple-tags-to-object",
+		{ tag_ids = json.list { tag }, object_id = { type = "VirtualMachine", id = "vm-" .. 9999 + n } })
+	return tag
+end
+
+--- Creates a category and a tag for VM number n. Returns the IDs of the tag and the category.
 function Vcsim:tag(n, category, name)
-	local rest = "https://" .. self.server .. "/rest/com/vmware/cis/"
-	local function ask(path, body, headers)
-		local response = assert(http.request { url = rest .. path, method = "POST", tls = { verify = false }, headers = headers,
-			body = json.encode(body) })
-		assert(response.status == 200, response.body)
-		return json.decode(response.body).value
-	end
-	local id = ask("session", {}, { Authorization = "Basic " .. crypto.base64(vcsim.user .. ":" .. vcsim.password) })
-	local mine = { ["vmware-api-session-id"] = id }
-	category = ask("tagging/category", { create_spec = { name = category, cardinality = "SINGLE", associable_types = json.list {} } }, mine)
-	local tag = ask("tagging/tag", { create_spec = { name = name, category_id = category } }, mine)
-	ask("tagging/tag-association?~action=attach-multiple-tags-to-object",
-		{ tag_ids = json.list { tag }, object_id = { type = "VirtualMachine", id = "vm-" .. 9999 + n } }, mine)
+	local id = self:rest("POST", "tagging/category",
+		{ create_spec = { name = category, cardinality = "SINGLE", associable_types = json.list {} } })
+	return self:attach(n, id, name), id
 end
 
 --- What was called since the start, or since the last time that somebody asked.

@@ -58,7 +58,7 @@ local function explain(session, method, fault)
 	local why = fault.faultstring ~= "" and fault.faultstring or name
 		or "the server gave no reason; check the vSphere server's log"
 	if name == "InvalidLogin" then
-		return nil, ("%s: %s cannot log in: incorrect password or locked account. The login is %s")
+		return nil, ("%s: %s cannot log in: incorrect or expired password, or locked account. The login is %s")
 			:format(session.o.url, session.o.user, lockout.WORDS), CODES[name], name
 	elseif name == "NoPermission" then
 		why = ("%s lacks the privilege %s; grant this user the Read-only role on the root folder, propagated to children")
@@ -179,6 +179,7 @@ end
 function Session:close()
 	farewell.let_go(self)
 	self.closed = true
+	if self.tagging then self.tagging:close() end -- the session of tags.lua
 	farewell.task(function()
 		local _ <close> = self.hold
 		self.opening:join() -- a login that is under way is one as well

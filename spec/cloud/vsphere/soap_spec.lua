@@ -105,7 +105,7 @@ describe("a vSphere session", function()
 
 	for what, case in pairs {
 		["a password that is wrong"] = { fault "InvalidLogin", "auth",
-			"u cannot log in: incorrect password or locked account. The login is " .. require "util.login_lockout".WORDS },
+			"u cannot log in: incorrect or expired password, or locked account. The login is " .. require "util.login_lockout".WORDS },
 		["a privilege that is missing"] = { fault("NoPermission", "<privilegeId>System.View</privilegeId>"), "denied", "lacks the privilege System.View" },
 		["two privileges that are missing"] = { fault("NoPermission", "<privilegeId>System.View</privilegeId><missingPrivileges><privilegeIds>Global.Tag"
 			.. "</privilegeIds><privilegeIds>System.Read</privilegeIds></missingPrivileges>"), "denied", "lacks the privilege System.View, Global.Tag, System.Read" },

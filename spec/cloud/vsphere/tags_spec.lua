@@ -69,10 +69,18 @@ describe("cloud.vsphere.tags", function()
 		assert.equal("missing", (bearers { rank = "etcd" }))
 		for what in pairs(answers) do
 			local before = answers[what]
-			answers[what] = 403
+			answers[what], session.o.tag_ids = 403, nil
 			assert.equal("denied", (bearers { role = "etcd", stage = "prod" }), what)
 			answers[what] = before
 		end
+	end)
+
+	it("are not reported as unused if the tag is deleted during the search", function()
+		answers["POST tagging/tag-association?~action=list-attached-objects-on-tags"] = function()
+			answers["GET tagging/tag/id:t3"] = 404
+			return json.list {}
+		end
+		assert.equal("missing", (bearers { role = "etcd" }))
 	end)
 
 	it("are read from /api if the server has no /rest", function()

@@ -4,9 +4,12 @@
 
 local assert = require "luassert"
 local farewell = require "util.cleanup"
+local http = require "core.http"
 local pki = require "spec.integration.pki"
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
+local sdk = require "sdk.vsphere"
+local task = require "core.task"
 local vcsim = require "spec.integration.vcsim"
 local vsphere = require "providers.vsphere"
 local world = require "spec.integration.world"
@@ -288,5 +291,126 @@ vcsim.describe("vsphere", function(it)
 
 	it("accepts a datacenter as the folder", function()
 		with({ machines = eight() }, function(v) assert.equal(5, #assert(ask(v, { folder = "/DC0" })).instances) end)
+	end)
+end)
+
+local LOGIN, LOGOUT = "POST /rest/com/vmware/cis/session", "DELETE /rest/com/vmware/cis/session"
+
+local function count(text, pattern) return select(2, text:gsub(pattern, "")) end
+
+vcsim.describe("vsphere with tags", function(it)
+	local send = http.request
+	local server, find, tag, category, intercept
+
+	-- Runs a test with the VMs a and b, of which a has the tag. `intercept` may change or answer a request.
+	local function test(name, body)
+		it(name, function()
+			local running <close> = vcsim.start { machines = { { name = "a" }, { name = "b" } } }
+			server, intercept = running, nil
+			tag, category = server:tag(1, "role", "etcd")
+			server:calls()
+			find = sdk.finder({
+				url = "https://" .. server.server .. "/sdk", user = vcsim.user, password = vcsim.password, insecure = true,
+			}, { tags = { role = "etcd" }, self = "a" })
+			rawset(http, "request", function(request) return intercept and intercept(request) or send(request) end)
+			local _ <close> = setmetatable({}, { __close = function()
+				rawset(http, "request", send)
+				farewell.wait()
+			end })
+			body()
+		end)
+	end
+
+	-- Returns the names of the selected VMs, or the error code.
+	local function selected()
+		local result, _, code = find()
+		local names = {}
+		for _, vm in pairs(result and result.vms or {}) do table.insert(names, vm.name) end
+		return code or table.concat(names, " ")
+	end
+
+	local function fail_once(status)
+		function intercept(request)
+			if not request.url:find "/tagging/" then return nil end
+			intercept = nil
+			return { status = status, headers = {}, body = "" }
+		end
+	end
+
+	test("logs in and searches 20 categories and 20 tags once for five discoveries", function()
+		for i = 2, 20 do
+			server:tag(2, "category" .. i, "other" .. i)
+			server:attach(2, category, "tag" .. i)
+		end
+		server:calls()
+		for _ = 1, 5 do assert.equal("a", selected()) end
+		farewell.wait()
+		local calls = server:calls()
+		assert.same({ 59, 1, 1, 1 }, { count(calls, "/rest/"), count(calls, LOGIN), count(calls, LOGOUT), count(calls, "Login") })
+	end)
+
+	for change, apply in pairs {
+		deleted = function() server:rest("DELETE", "tagging/tag/id:" .. tag) end,
+		renamed = function() server:rest("PATCH", "tagging/tag/id:" .. tag, { update_spec = { name = "old" } }) end,
+	} do
+		test("fails after the tag was " .. change, function()
+			assert.equal("a", selected())
+			apply()
+			assert.equal("missing", selected())
+		end)
+
+		test("follows a new tag with the name of one that was " .. change, function()
+			assert.equal("a", selected())
+			apply()
+			server:attach(2, category, "etcd")
+			assert.equal("b", selected())
+		end)
+	end
+
+	test("follows a new category with the name of one that was renamed", function()
+		assert.equal("a", selected())
+		server:rest("PATCH", "tagging/category/id:" .. category, { update_spec = { name = "old" } })
+		server:tag(2, "role", "etcd")
+		assert.equal("b", selected())
+	end)
+
+	for _, status in ipairs { 401, 429 } do
+		test("replaces the session and keeps the tag's ID after status " .. status, function()
+			assert.equal("a", selected())
+			fail_once(status)
+			assert.equal("a", selected())
+			farewell.wait()
+			local calls = server:calls()
+			assert.same({ 2, 2, 1 }, { count(calls, LOGIN), count(calls, LOGOUT), count(calls, "/category ") })
+		end)
+	end
+
+	test("sends a password that is no longer valid only once", function()
+		assert.equal("a", selected())
+		local logins = 0
+		function intercept(request)
+			if request.headers.Authorization or (request.body or ""):find "<password>" then logins = logins + 1 end
+			if request.url:find "/rest/" then return { status = 401, headers = {}, body = "" } end
+			request.body = request.body:gsub("<password>", "%0old")
+		end
+		for _ = 1, 5 do assert.equal("auth", selected()) end
+		assert.equal(1, logins)
+	end)
+
+	test("logs out if the discovery is cancelled during the login", function()
+		local accepted, cancelled = task.event(), task.event()
+		function intercept(request)
+			if not request.headers.Authorization then return nil end
+			local response = send(request)
+			accepted:set()
+			cancelled:wait()
+			return response
+		end
+		local discovery = task.spawn(find)
+		accepted:wait()
+		discovery:cancel()
+		cancelled:set()
+		farewell.wait()
+		assert.equal(1, count(server:calls(), LOGOUT))
 	end)
 end)
