@@ -150,7 +150,7 @@ $(BUILD)/embed.c: tools/embed.lua $(MODULES) $(BUILD)/modules
 $(BUILD)/modules: FORCE | $(BUILD)
 	@echo '$(MODULES)' | cmp -s - $@ || echo '$(MODULES)' > $@
 
-$(BUILD)/main.o $(BUILD)/os/proc.o: $(BUILD)/version
+$(BUILD)/main.o $(BUILD)/http/transfer.o $(BUILD)/os/proc.o: $(BUILD)/version
 $(BUILD)/version: FORCE | $(BUILD)
 	@echo '$(BUILT_VERSION)' | cmp -s - $@ || echo '$(BUILT_VERSION)' > $@
 

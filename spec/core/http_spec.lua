@@ -7,6 +7,7 @@ local listener = dofile "spec/core/listener.lua"
 describe("http.request", function()
 	local directory, close, no_leak
 	local base = "http://127.44.6.1:8000"
+	local agent = "etcd-bootstrap/" .. proc.version()
 
 	setup(function()
 		directory = listener.directory()
@@ -32,6 +33,8 @@ describe("http.request", function()
 		ports[#ports + 1] = { address = "127.44.6.20", port = 8445, kind = "close", tls = tls }
 		ports[#ports + 1] = { address = "127.44.6.20", port = 8446, kind = "forgetful", tls = tls }
 		ports[#ports + 1] = { address = "127.44.6.20", port = 8447, kind = "forgetful" }
+		ports[#ports + 1] = { address = "127.44.6.1", port = 8022, kind = "proxy", to = { "127.44.6.20", 8443 },
+			log = directory .. "/connect" }
 		close = listener.open(directory, ports)
 	end)
 	teardown(function()
@@ -166,12 +169,12 @@ socketserver.UnixStreamServer("socket", Handler).serve_forever()]], dir = long }
 		assert.equal("", assert(http.request { url = base .. "/", method = "HEAD" }).body)
 	end)
 
-	it("adds nothing to a request that was not asked for", function()
+	it("adds only Host, User-Agent, Accept and Content-Length to a request", function()
 		local function sent(o)
 			o.url = "http://127.44.6.1:8009/x"
 			return assert(http.request(o)).body
 		end
-		local head = " /x HTTP/1.1\r\nHost: 127.44.6.1:8009\r\nAccept: */*\r\n"
+		local head = " /x HTTP/1.1\r\nHost: 127.44.6.1:8009\r\nUser-Agent: " .. agent .. "\r\nAccept: */*\r\n"
 		assert.equal("GET" .. head .. "\r\n", sent {})
 		for _, method in ipairs { "PUT", "POST" } do
 			assert.equal(method .. head .. "Content-Length: 0\r\n\r\n", sent { method = method })
@@ -179,6 +182,33 @@ socketserver.UnixStreamServer("socket", Handler).serve_forever()]], dir = long }
 		local large = ("x"):rep(3 << 20)
 		assert.equal("PUT" .. head .. "Content-Length: 3145728\r\n\r\n" .. large, sent { method = "PUT", body = large })
 		assert.equal("POST" .. head .. "X: 1\r\nX: 2\r\nContent-Length: 1\r\n\r\ny", sent { body = "y", headers = { X = { "1", "2" } } })
+	end)
+
+	local function agents(head)
+		local list = {}
+		for value in head:lower():gmatch "\nuser%-agent: ?([^\r]*)" do list[#list + 1] = value end
+		return list
+	end
+
+	it("sends only the script's User-Agent, in any letter case, and none for an empty list", function()
+		for _, name in ipairs { "User-Agent", "user-agent", "USER-AGENT" } do
+			for value, expected in pairs { mine = { "mine" }, [""] = { "" }, [{}] = {} } do
+				local response = assert(http.request { url = "http://127.44.6.1:8009/", headers = { [name] = value } })
+				assert.same(expected, agents(response.body))
+			end
+		end
+	end)
+
+	it("sends the request's User-Agent to a proxy with CONNECT", function()
+		local script = directory .. "/connect.lua"
+		assert(fs.write(script, [[assert(require "core.http".request { url = "https://other.test/", proxy = true,
+			headers = { ["user-AGENT"] = arg[1] }, tls = { verify = false }, connect_timeout = 60, timeout = 60 })]]))
+		for _, own in ipairs { false, "mine" } do
+			local done = assert(proc.run { listener.binary(), "lua", script, own or nil,
+				env = { https_proxy = "http://127.44.6.1:8022", no_proxy = "x.example" } })
+			assert.equal(0, done.status, done.stderr)
+			assert.same({ own or agent }, agents(fs.read(directory .. "/connect")))
+		end
 	end)
 
 	local failures = {

@@ -11,12 +11,14 @@ CONFIG is a list of {"address", "port", "kind", ...}.  Kinds:
   forgetful  answers the caller's port; /lose is counted, and closes the connection unanswered, /die also
           stops listening, /count answers the count, and /hang is never answered
   grpc    answers HTTP/2 with headers, then 20,000 bytes and trailers in one write, and stays connected
+  proxy   writes a CONNECT request to the file "log", and tunnels to "to" [address, port], whatever it names
 "token" is wanted as Authorization by what begins with /v3/.  "plain": true answers before it reads, as a server does that is spoken TLS to.  "tls": {"cert", "key", "ca"} puts TLS in front; with "ca" a client certificate is demanded.
 Prints "ready" when all ports are open, ends when its standard input does.
 """
 import asyncio
 import errno
 import json
+import select
 import socket
 import ssl
 import struct
@@ -167,6 +169,19 @@ def answer_http2(conn):
         pass
 
 
+def tunnel(conn, spec):
+    with open(spec["log"], "wb") as log:
+        log.write(receive_until(conn, b"", b"\r\n\r\n"))
+    with socket.create_connection(tuple(spec["to"])) as server:
+        conn.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+        while True:
+            for source in select.select([conn, server], [], [])[0]:
+                data = source.recv(65536)
+                if not data:
+                    return
+                (server if source is conn else conn).sendall(data)
+
+
 def serve(conn, spec, context):
     raw = conn.dup()  # closing with bytes unread would reset, and a TLS server of Go's does not
     try:
@@ -179,6 +194,9 @@ def serve(conn, spec, context):
         elif "plain" in spec:
             raw.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
             raw.recv(65536)
+            return
+        if spec["kind"] == "proxy":
+            tunnel(conn, spec)
             return
         if spec["kind"] == "grpc":
             answer_http2(conn)

@@ -164,6 +164,8 @@ static void add_line(lua_State *L, struct transfer *t, const char *name)
 		return;
 	}
 	credentials_register(L, name, value);
+	if (strcasecmp(name, "user-agent") == 0)
+		curl_easy_setopt(t->easy, CURLOPT_USERAGENT, value); /* for a proxy's CONNECT */
 	/* libcurl sends an empty value only when asked with a semicolon */
 	add_raw(L, t, lua_pushfstring(L, *value ? "%s: %s" : "%s;", name, value));
 	lua_pop(L, 1);
@@ -188,6 +190,8 @@ static void add_headers(lua_State *L, struct transfer *t)
 			add_line(L, t, name);
 		else if (lua_rawlen(L, -1) == 0 && strcasecmp(name, "accept") == 0)
 			add_raw(L, t, "Accept:"); /* or libcurl would send its own */
+		else if (lua_rawlen(L, -1) == 0 && strcasecmp(name, "user-agent") == 0)
+			curl_easy_setopt(t->easy, CURLOPT_USERAGENT, NULL);
 		else
 			for (lua_Integer i = 1; lua_rawgeti(L, at + 2, i) != LUA_TNIL; i++)
 				add_line(L, t, name);

@@ -163,6 +163,7 @@ bool http_begin(struct transfer *t, const char *url, const struct tls *tls)
 	curl_easy_setopt(t->easy, CURLOPT_QUICK_EXIT, 1L);
 	curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "http,https");
 	curl_easy_setopt(t->easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+	curl_easy_setopt(t->easy, CURLOPT_USERAGENT, "etcd-bootstrap/" VERSION);
 	curl_easy_setopt(t->easy, CURLOPT_PROXY, "");
 	/* Expiry scans the whole cache after each transfer, which a large probe cannot afford. */
 	curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, -1L);
