@@ -86,6 +86,11 @@ local function files(own, ca)
 		ca = ca and here:path(ca .. ".crt") }
 end
 
+local function thumbprint(name, digest)
+	return run { "openssl", "x509", "-noout", "-fingerprint", "-" .. (digest or "sha256"), "-in",
+		here:path(name .. ".crt") }:match "=(%S+)"
+end
+
 local function listen(tls)
 	local server = assert(serve.listen { address = ADDRESS, port = PORT, bodies = { ["/"] = "accepted" }, tls = tls })
 	return setmetatable({}, { __close = function() server:close() end })
@@ -178,11 +183,38 @@ describe("http.request", function()
 		assert.equal("tls", verdict("valid", here:path "other-ca.crt"))
 	end)
 
+	it("checks a thumbprint even with verify = false", function()
+		local tls = { verify = false, thumbprint = thumbprint "valid" }
+		assert.equal("accepted", exchange(files "valid", tls))
+		assert.equal("tls", exchange(files "foreign", tls))
+	end)
+
+	for _, option in ipairs { "keep", "once" } do
+		it(("reuses no connection or session that other TLS settings accepted, with `%s`"):format(option), function()
+			finally(listener.open(here.dir, { { address = ADDRESS, port = PORT, kind = "forgetful", tls = files "valid" } }))
+			local function client_port(tls, reuse)
+				local response, _, code = http.request { url = "https://" .. ENDPOINT, tls = tls, [reuse] = true,
+					connect_timeout = 60, timeout = 60 }
+				return response and tonumber(response.body) or code
+			end
+			local wrong = thumbprint "foreign"
+			for _, accepting in ipairs { { thumbprint = thumbprint "valid" }, { verify = false }, files(nil, "ca") } do
+				local _ <close> = http.hold()
+				local port = client_port(accepting, option)
+				assert.is_number(port)
+				for _, rejecting in ipairs { { thumbprint = wrong }, { thumbprint = "" }, {}, files(nil, "other-ca"),
+					{ thumbprint = wrong, verify = false }, { thumbprint = wrong, ca = accepting.ca } } do
+					assert.equal("tls", client_port(rejecting, option))
+				end
+				assert.equal(port, client_port(accepting, "keep"))
+			end
+		end)
+	end
+
 	for _, digest in ipairs { "sha1", "sha256" } do
 		it(("accepts only the certificate with the %s thumbprint, whatever it names"):format(digest), function()
 			local tls = files(nil, "ca")
-			tls.thumbprint = run { "openssl", "x509", "-noout", "-fingerprint", "-" .. digest, "-in",
-				here:path "other-address.crt" }:match "=(%S+)"
+			tls.thumbprint = thumbprint("other-address", digest)
 			assert.equal("accepted", exchange(files "other-address", tls))
 			assert.equal("tls", exchange(files "valid", tls))
 		end)

@@ -138,7 +138,7 @@ void http_tls(lua_State *L, int o, const char *key, struct tls *tls)
 	tls->cert = option_text(L, at, "cert");
 	tls->key = option_text(L, at, "key");
 	tls->thumbprint = option_text(L, at, "thumbprint");
-	tls->insecure = !option_flag(L, at, "verify", true);
+	tls->insecure = !option_flag(L, at, "verify", true) && !tls->thumbprint;
 	if (!tls->cert != !tls->key)
 		luaL_error(L,
 		    "option `%s` needs both `cert` and `key` to present a client certificate, or "

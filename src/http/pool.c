@@ -3,6 +3,7 @@
  * A multi handle caches connections and one parsed CA file. Each CA file therefore gets its own
  * pool: requests to etcd and to a cloud API would otherwise evict each other's certificates.
  * libcurl does not notice when the file changes, so a changed file gets a new pool.
+ * Nor does it know of thumbprints when it reuses a connection or TLS session, so each has a pool.
  * SPDX-License-Identifier: MIT
  */
 #include "http/pool.h"
@@ -29,7 +30,8 @@ struct pool {
 	bool persistent; /* outlives its transfers while there is a hold */
 	bool stale;      /* gets no new transfers */
 	struct stat ca_stat;
-	char ca_file[]; /* empty if there is none */
+	char *thumbprint; /* NULL if there is none */
+	char ca_file[];   /* empty if there is none */
 };
 
 /* Recycled, never freed: libcurl closes some sockets before it reports that, and events still
@@ -186,7 +188,8 @@ static void update_max_connections(void)
 	pools.max_connections = spare > 2 * SPARE_FILES ? spare - SPARE_FILES : SPARE_FILES;
 }
 
-static struct pool *new_pool(const char *ca_file, const struct stat *ca_stat, bool persistent)
+static struct pool *new_pool(
+    const char *ca_file, const char *thumbprint, const struct stat *ca_stat, bool persistent)
 {
 	if (!pools.initialized && curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
 		return NULL;
@@ -194,7 +197,11 @@ static struct pool *new_pool(const char *ca_file, const struct stat *ca_stat, bo
 
 	size_t size = strlen(ca_file) + 1;
 	struct pool *p = calloc(1, sizeof *p + size);
-	if (!p || !(p->multi = curl_multi_init())) {
+	if (!p)
+		return NULL;
+	if ((thumbprint && !(p->thumbprint = strdup(thumbprint))) ||
+	    !(p->multi = curl_multi_init())) {
+		free(p->thumbprint);
 		free(p);
 		return NULL;
 	}
@@ -224,6 +231,7 @@ static void free_unused(void)
 		*at = p->next;
 		curl_multi_cleanup(p->multi);
 		timers_unset(&p->timer);
+		free(p->thumbprint);
 		free(p);
 	}
 }
@@ -234,10 +242,17 @@ static bool same_file(const struct stat *a, const struct stat *b)
 	       a->st_mtim.tv_sec == b->st_mtim.tv_sec && a->st_mtim.tv_nsec == b->st_mtim.tv_nsec;
 }
 
-static struct pool *find_pool(const char *ca_file, const struct stat *ca_stat, bool persistent)
+static bool same_thumbprint(const char *a, const char *b)
+{
+	return a && b ? strcmp(a, b) == 0 : a == b;
+}
+
+static struct pool *find_pool(
+    const char *ca_file, const char *thumbprint, const struct stat *ca_stat, bool persistent)
 {
 	for (struct pool *p = pools.first; p; p = p->next) {
-		if (p->stale || p->persistent != persistent || strcmp(p->ca_file, ca_file) != 0)
+		if (p->stale || p->persistent != persistent || strcmp(p->ca_file, ca_file) != 0 ||
+		    !same_thumbprint(p->thumbprint, thumbprint))
 			continue;
 		if (same_file(&p->ca_stat, ca_stat))
 			return p;
@@ -246,16 +261,16 @@ static struct pool *find_pool(const char *ca_file, const struct stat *ca_stat, b
 	return NULL;
 }
 
-struct pool *pool_acquire(const char *ca_file, bool persistent)
+struct pool *pool_acquire(const char *ca_file, const char *thumbprint, bool persistent)
 {
 	const char *path = ca_file ? ca_file : "";
 	struct stat ca_stat;
 
 	if (!ca_file || stat(ca_file, &ca_stat) != 0) /* libcurl reports a missing file */
 		ca_stat = (struct stat){ 0 };
-	struct pool *p = find_pool(path, &ca_stat, persistent);
+	struct pool *p = find_pool(path, thumbprint, &ca_stat, persistent);
 	if (!p)
-		p = new_pool(path, &ca_stat, persistent);
+		p = new_pool(path, thumbprint, &ca_stat, persistent);
 	if (p)
 		p->references++;
 	return p;

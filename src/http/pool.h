@@ -7,9 +7,9 @@
 #include <curl/curl.h>
 #include <stdbool.h>
 
-/* Returns a reference to the pool for ca_file, which may be NULL; NULL when out of memory.
+/* Returns a reference to the pool for ca_file and thumbprint (both optional); NULL without memory.
  * A persistent pool outlives its references for as long as an http_hold is in effect. */
-struct pool *pool_acquire(const char *ca_file, bool persistent);
+struct pool *pool_acquire(const char *ca_file, const char *thumbprint, bool persistent);
 
 /* Drops a reference. */
 void pool_release(struct pool *p);

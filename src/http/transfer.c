@@ -148,7 +148,7 @@ bool http_begin(struct transfer *t, const char *url, const struct tls *tls)
 
 	t->tls = tls;
 	struct ca_store ca = secure ? ca_store_for(t->tls) : (struct ca_store){ 0 };
-	if (!(t->pool = pool_acquire(ca.file, t->reuse != REUSE_OWN)))
+	if (!(t->pool = pool_acquire(ca.file, tls->thumbprint, t->reuse != REUSE_OWN)))
 		return false;
 	if (!(t->easy = curl_easy_init())) {
 		pool_release(t->pool);
