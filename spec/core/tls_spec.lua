@@ -167,22 +167,6 @@ describe("http.request", function()
 		end)
 	end
 
-	it("trusts the system's CAs, but only without `ca`", function()
-		local flags = proc.uid() == 0 and "-m" or "-rm"
-		if not os.execute("unshare " .. flags .. " true 2>/dev/null") then pending "needs a mount namespace" end
-		here:write("system/ca.crt", fs.read(here:path "ca.crt"))
-		run { "openssl", "rehash", here:path "system" }
-		local function verdict(name, ca)
-			local _ <close> = listen(files(name))
-			return run { "unshare", flags, "sh", "-c", 'mount --bind "$0" /etc/ssl/certs && exec "$@"', here:path "system",
-				listener.binary(), "lua", client_script(), ca }
-		end
-		assert.equal("accepted", verdict "valid")
-		assert.equal("tls", verdict "foreign")
-		assert.equal("tls", verdict "other-address")
-		assert.equal("tls", verdict("valid", here:path "other-ca.crt"))
-	end)
-
 	it("checks a thumbprint even with verify = false", function()
 		local tls = { verify = false, thumbprint = thumbprint "valid" }
 		assert.equal("accepted", exchange(files "valid", tls))
@@ -228,6 +212,128 @@ describe("http.request", function()
 			assert.is_true(handshakes(version))
 			assert.equal(expected, run { listener.binary(), "lua", client_script(), tls.ca, env = permissive() })
 		end
+	end)
+end)
+
+describe("the system's CAs", function()
+	local flags = proc.uid() == 0 and "-m" or "-rm"
+	local HOST = [[
+		cd "$DIR" && rm -rf host && mkdir -p host/ssl/certs host/pki host/a host/b && cd host
+		cp ../ca.crt ../other-ca.crt ../twin-ca.crt .
+		hashed() { cp "$1" "ssl/certs/$(openssl x509 -noout -hash -in "$1").0"; }
+		eval "$SETUP"
+		mount --bind ssl /etc/ssl
+		[ ! -d /etc/pki ] || mount --bind pki /etc/pki
+		exec "$@"
+	]]
+	local CLIENT = ([[
+		local url = "https://%s"
+		local function get(o)
+			o.url, o.connect_timeout, o.timeout = o.url or url, 60, 60
+			local response, message, code = require "core.http".request(o)
+			io.write(response and "accepted" or code, " ")
+			return message
+		end
+	]]):format(ENDPOINT)
+
+	-- Runs o.lua on a host whose CA files the shell command o[1] creates, against a server with the certificate
+	-- o.server. Returns its output. With o.trace, the files that it opened are listed in the file `trace`.
+	local function on_host(o)
+		local _ <close> = listen(files(o.server or "valid"))
+		return (run { "unshare", flags, "sh", "-ec", HOST, "-", "sh", "-c",
+			o.trace and 'ASAN_OPTIONS=detect_leaks=0 exec strace -o ../trace -e trace=/^open "$@"' or 'exec "$@"', "-",
+			listener.binary(), "lua", here:write("host.lua", CLIENT .. (o.lua or "get {}")),
+			env = { DIR = here.dir, SETUP = o[1] or "", SSL_CERT_FILE = o.file or "", SSL_CERT_DIR = o.dir or "",
+				https_proxy = ("https://%s:%d"):format(ADDRESS, PORT + 1), no_proxy = "x.example" } }:gsub(" $", ""))
+	end
+
+	local function opened(pattern) return select(2, fs.read(here:path "trace"):gsub(pattern, "")) end
+
+	if not os.execute("unshare " .. flags .. " true 2>/dev/null") then return pending "needs a mount namespace" end
+
+	for name, host in pairs {
+		["a hashed file, whatever the variables say"] = { "hashed ca.crt", file = "other-ca.crt", dir = "a" },
+		["a host's only bundle, whatever the variables say"] = { "cp ca.crt ssl/cert.pem", file = "none", dir = "a" },
+		["the bundle beside hashed files"] = { "hashed other-ca.crt; cp ca.crt ssl/cert.pem" },
+		["an unhashed file"] = { "hashed other-ca.crt; ln -s $PWD/ca.crt ssl/certs/ours" },
+		["SSL_CERT_FILE on a host without CAs"] = { file = "ca.crt" },
+		["SSL_CERT_FILE beside an empty bundle"] = { ": >ssl/certs/ca-certificates.crt", file = "ca.crt" },
+		["each directory of SSL_CERT_DIR"] = { "cp ca.crt b", dir = "none::a:b:" },
+		["a CA with the subject of a hashed one"] = { "hashed twin-ca.crt; cat twin-ca.crt ca.crt >x", file = "x" },
+		["the root of a chain"] = { file = "ca.crt", server = "chained" },
+		["an intermediate CA"] = { file = "../intermediate.crt", server = "chained" },
+		["a self-signed server"] = { file = "../self-signed.crt", server = "self-signed" },
+		["a CA among junk"] = { [[mkfifo a/fifo; mkdir a/sub; truncate -s 1T a/huge; ln -s loop a/loop
+			ln -s /dev/zero a/zero; { printf '\0\1\n'; cat ../valid.key; sed s/^MI/AI/ ca.crt; sed s/^MI/!/ ca.crt
+			sed 's/$/\r/' ca.crt; head -n 3 ca.crt; } >a/mixed]], dir = "a", file = "a/fifo" },
+	} do
+		it("include " .. name .. ", but only without `ca`", function()
+			host.lua = [[get {} get { tls = { ca = "other-ca.crt" } }]]
+			assert.equal("accepted tls", on_host(host))
+		end)
+	end
+
+	for name, host in pairs {
+		["a subdirectory or the working directory"] = { "mkdir a/sub; cp ca.crt a/sub", dir = ":a" },
+		["a distrusted CA"] = { "openssl x509 -in ca.crt -addreject serverAuth -out ssl/certs/trust.crt" },
+		["what the variables replace"] = { "hashed other-ca.crt; cp ca.crt ssl/certs/ca-certificates.crt",
+			file = "none", dir = "a" },
+	} do
+		it("do not include " .. name, function() assert.equal("tls", on_host(host)) end)
+	end
+
+	for _, name in ipairs { "client-only", "other-address", table.unpack(UNTRUSTED) } do
+		it("reject a server certificate that is " .. name, function()
+			assert.equal("tls", on_host { "hashed ca.crt", server = name })
+			assert.equal("tls", on_host { file = "ca.crt", server = name })
+		end)
+	end
+
+	it("report an expired certificate as such, wherever its CA is", function()
+		assert.matches("has expired", on_host { file = "ca.crt", server = "expired", lua = "print(get {})" })
+		assert.matches("has expired", on_host { "hashed ca.crt", dir = "a", server = "expired", lua = "print(get {})" })
+	end)
+
+	it("apply to etcd's probes", function()
+		local lua = [[print(require "core.json".encode(require "core.etcd".probe {
+			targets = { { key = "a", peer_url = url, client_url = url } }, connect_timeout = 60, timeout = 60 }))]]
+		assert.matches("not trusted", on_host { lua = lua })
+		assert.not_matches("not trusted", on_host { lua = lua, file = "ca.crt" })
+	end)
+
+	it("apply to an HTTPS proxy, while `tls` applies to the server behind it", function()
+		finally(listener.open(here.dir, { { address = ADDRESS, port = PORT + 1, kind = "proxy", tls = files "foreign",
+			to = { ADDRESS, PORT }, log = here:path "connect" } }))
+		local host = { "cp ca.crt ssl/certs/ca-certificates.crt", server = "other-name", lua = ([[
+			for _, tls in ipairs { {}, { ca = "ca.crt" }, { thumbprint = %q }, { verify = false },
+				{ ca = "other-ca.crt" }, { thumbprint = %q } } do
+				get { url = "https://other.test/", proxy = true, tls = tls }
+			end]]):format(thumbprint "other-name", thumbprint "foreign") }
+		assert.equal("tls tls tls tls tls tls", on_host(host))
+		host.file = "other-ca.crt"
+		assert.equal("accepted accepted accepted accepted tls tls", on_host(host))
+	end)
+
+	it("follow files that are added, rewritten and removed while the process runs", function()
+		assert.equal("tls accepted tls accepted tls", on_host { "hashed other-ca.crt", lua = [[
+			local _ <close> = require "core.http".hold()
+			for _, change in ipairs { ":", "cp ca.crt", "cp other-ca.crt", "cat ca.crt >>", "rm" } do
+				assert(os.execute(change .. " ssl/certs/ours"))
+				get {}
+			end]] })
+	end)
+
+	it("are read only after the hashed look-up has failed, and only once", function()
+		local function reads(hashed, bundled, lua)
+			local setup = ("hashed %s.crt; cp %s.crt ssl/certs/ca-certificates.crt"):format(hashed, bundled)
+			return { on_host { setup, lua = lua or "get {} get {}", trace = true }, opened "ca%-certificates" }
+		end
+		assert.same({ "accepted accepted", 0 }, reads("ca", "ca"))
+		assert.same({ "accepted accepted", 1 }, reads("other-ca", "ca"))
+		assert.same({ "tls tls", 1 }, reads("other-ca", "other-ca"))
+		assert.same({ "accepted", 0 }, reads("other-ca", "ca", "get { tls = { verify = false } }"))
+		assert.same({ "http", 0 }, reads("ca", "ca", [[get { url = url:gsub("https", "http") }]]))
+		assert.equal(0, opened "/etc/ssl/certs")
 	end)
 end)
 

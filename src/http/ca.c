@@ -7,6 +7,7 @@
 #include <dirent.h>
 #include <fnmatch.h>
 #include <stdbool.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 /* A distribution's directory precedes its bundle, which OpenSSL would parse in full. */
@@ -35,9 +36,17 @@ static bool has_hashed_names(const char *path)
 	return found;
 }
 
+/* libcurl fails on a missing or empty bundle before ca_fallback.c can look elsewhere. */
+static bool has_content(const char *path)
+{
+	struct stat st;
+
+	return path && access(path, R_OK) == 0 && stat(path, &st) == 0 && st.st_size > 0;
+}
+
 static bool exists(const struct ca_store *store)
 {
-	return store->file ? access(store->file, R_OK) == 0 : has_hashed_names(store->directory);
+	return store->file ? has_content(store->file) : has_hashed_names(store->directory);
 }
 
 struct ca_store ca_system_store(void)
@@ -51,5 +60,6 @@ struct ca_store ca_system_store(void)
 		return *found;
 
 	const curl_version_info_data *curl = curl_version_info(CURLVERSION_NOW);
-	return (struct ca_store){ .file = curl->cainfo, .directory = curl->capath };
+	const char *file = has_content(curl->cainfo) ? curl->cainfo : NULL;
+	return (struct ca_store){ .file = file, .directory = curl->capath };
 }

@@ -4,6 +4,8 @@
 #ifndef EB_CA_H
 #define EB_CA_H
 
+#include <openssl/types.h>
+
 struct ca_store {
 	const char *file;      /* a PEM bundle, or NULL */
 	const char *directory; /* in the layout of `openssl rehash`, or NULL */
@@ -11,5 +13,8 @@ struct ca_store {
 
 /* Returns the host's CA store, or libcurl's built-in default if no known location exists. */
 struct ca_store ca_system_store(void);
+
+/* Makes ctx try the CAs that etcd trusts by default whenever its own store rejects a server. */
+void ca_fallback_enable(SSL_CTX *ctx);
 
 #endif

@@ -6,6 +6,7 @@
 
 #include <curl/curl.h>
 #include <lua.h>
+#include <openssl/types.h>
 #include <stdbool.h>
 #include <stddef.h>
 
@@ -98,7 +99,7 @@ void http_redact(const char *url, char *out, size_t n);
 
 /* Take the server's certificate if it is the one of tls->thumbprint, whoever signed it and whatever
  * its name, and no other. */
-void http_pin(struct transfer *t);
+void http_pin(struct transfer *t, SSL_CTX *ctx);
 
 /* Read the Tls at o[key]; what it borrows stays on the stack.  Raises when it is none. */
 void http_tls(lua_State *L, int o, const char *key, struct tls *tls);

@@ -37,17 +37,8 @@ static int verify(X509_STORE_CTX *store, void *user)
 }
 
 /* The connection may outlive the transfer, so it must never ask again. */
-static CURLcode prepare(CURL *easy, void *ctx, void *user)
+void http_pin(struct transfer *t, SSL_CTX *ctx)
 {
-	(void)easy;
 	SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION);
-	SSL_CTX_set_cert_verify_callback(ctx, verify, user);
-	return CURLE_OK;
-}
-
-void http_pin(struct transfer *t)
-{
-	curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, 0L);
-	curl_easy_setopt(t->easy, CURLOPT_SSL_CTX_DATA, t);
-	curl_easy_setopt(t->easy, CURLOPT_SSL_CTX_FUNCTION, prepare);
+	SSL_CTX_set_cert_verify_callback(ctx, verify, t);
 }

@@ -115,13 +115,35 @@ static struct ca_store ca_store_for(const struct tls *tls)
 	return ca_system_store();
 }
 
+/* libcurl has one callback for the handshakes with an HTTPS proxy and with the server.  It marks
+ * the proxy as unverified before the first, and has a response to CONNECT before the second. */
+static bool is_proxy_handshake(CURL *easy)
+{
+	long unverified = 0, status = 0;
+
+	curl_easy_getinfo(easy, CURLINFO_PROXY_SSL_VERIFYRESULT, &unverified);
+	curl_easy_getinfo(easy, CURLINFO_HTTP_CONNECTCODE, &status);
+	return unverified && !status;
+}
+
+static CURLcode before_handshake(CURL *easy, void *ctx, void *user)
+{
+	struct transfer *t = user;
+
+	if (is_proxy_handshake(easy) || !(t->tls->ca || t->tls->thumbprint || t->tls->insecure))
+		ca_fallback_enable(ctx);
+	else if (t->tls->thumbprint)
+		http_pin(t, ctx);
+	return CURLE_OK;
+}
+
 static void set_tls(CURL *easy, const struct tls *tls, struct ca_store ca)
 {
 	curl_easy_setopt(easy, CURLOPT_CAINFO, ca.file);
 	curl_easy_setopt(easy, CURLOPT_CAPATH, ca.directory);
 	curl_easy_setopt(easy, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
 	curl_easy_setopt(easy, CURLOPT_SSL_VERIFYPEER, tls->insecure ? 0L : 1L);
-	curl_easy_setopt(easy, CURLOPT_SSL_VERIFYHOST, tls->insecure ? 0L : 2L);
+	curl_easy_setopt(easy, CURLOPT_SSL_VERIFYHOST, tls->insecure || tls->thumbprint ? 0L : 2L);
 	if (!tls->cert)
 		return;
 	curl_easy_setopt(easy, CURLOPT_SSLCERT, tls->cert);
@@ -175,11 +197,11 @@ bool http_begin(struct transfer *t, const char *url, const struct tls *tls)
 	curl_easy_setopt(t->easy, CURLOPT_HEADERFUNCTION, got_header);
 	curl_easy_setopt(t->easy, CURLOPT_HEADERDATA, t);
 	curl_easy_setopt(t->easy, CURLOPT_CONNECT_TO, led);
+	curl_easy_setopt(t->easy, CURLOPT_SSL_CTX_FUNCTION, before_handshake);
+	curl_easy_setopt(t->easy, CURLOPT_SSL_CTX_DATA, t);
 	set_reuse(t);
 	if (secure)
 		set_tls(t->easy, t->tls, ca);
-	if (t->tls->thumbprint)
-		http_pin(t);
 	return curl_easy_setopt(t->easy, CURLOPT_URL, url) == CURLE_OK;
 }
 
