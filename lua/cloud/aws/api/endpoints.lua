@@ -37,6 +37,12 @@ local SERVICE_IDS = {
 -- In GovCloud, the plain host name of these services is their FIPS endpoint. That of others, such as ECS, is not.
 local GOVCLOUD_FIPS = tables.set "autoscaling cloudformation dynamodb ec2 elasticloadbalancing sqs ssm sts"
 
+-- The signing region of a global host, by what follows the service's name. In China, it depends on the service.
+local GLOBAL_DOMAINS = {
+	["amazonaws.com"] = "us-east-1", ["global.api.aws"] = "us-east-1",
+	["us-gov.amazonaws.com"] = "us-gov-west-1", ["us-gov.api.aws"] = "us-gov-west-1",
+}
+
 -- Pure ----------------------------------------------------------------------------------------
 
 ---@param region string
@@ -55,11 +61,12 @@ end
 ---@return string?
 function endpoints.region(url)
 	local host = url:match "^https?://([^/:]+)" or ""
-	if host:find "^[%w-]+%.amazonaws%.com$" then return PARTITIONS[1].global end
+	local global = GLOBAL_DOMAINS[host:match "^[%w-]+%.(.+)"]
+	if global then return global end
 	local region = host:match "^.*%.(%l+%-[%l-]+%-%d+)%."
 	if not region then return nil end
 	local partition = endpoints.partition(region)
-	for _, suffix in ipairs { "." .. partition.dns, "." .. partition.dual } do
+	for _, suffix in ipairs { "." .. partition.dns, "." .. partition.dual, ".on.aws" } do
 		if host:sub(-#suffix) == suffix then return region end
 	end
 end

@@ -112,8 +112,8 @@ local function refusal(call, response, found, verdict, keys)
 	elseif verdict.retry then
 		cause = verdict.retry == "throttle" and "AWS is throttling requests, which is usually temporary"
 			or "the request failed on the server side, which is usually temporary"
-	elseif not found and text ~= "" then
-		cause = "the response is not from the AWS API; check any custom endpoint (AWS_ENDPOINT_URL) or proxy"
+	elseif not found and text ~= "" and protocols.names_errors(call.o) then
+		cause = "the response has no AWS error code; check any custom endpoint (AWS_ENDPOINT_URL) or proxy"
 	end
 	return cause and ("%s (%s)"):format(cause, status) or status
 end
@@ -138,12 +138,22 @@ local function unreadable(call, body, reason)
 		:format(call.o.target and "JSON" or "XML", from_api and reason or ('got "%s"'):format(remote.excerpt(body)))
 end
 
+-- Lambda reports a failed function with status 200. The function has run, so the request is not retried.
+local function function_failure(response, kind)
+	local message = remote.excerpt(response.body)
+	response.error = { code = kind, message = message }
+	local cause = ("the Lambda function failed; check its log (%s: %s)"):format(remote.excerpt(kind), message)
+	return { cause = cause, code = "http", response = response }
+end
+
 -- What one response is -> {decoded, response} | {mended} | {cause, code, retry, response}
 local function conclude(call, response, keys)
 	local status = response.status
 	response.region, response.attempts = call.region, call.attempts
 	local decoded, malformed
 	if status >= 200 and status < 300 then
+		local failed = response.headers["x-amz-function-error"]
+		if failed then return function_failure(response, failed) end
 		decoded, malformed = protocols.decode(call.o, response.body)
 		if decoded then return { decoded = decoded, response = response } end
 	end

@@ -31,6 +31,13 @@ function protocols.of(request)
 	return request.action and "Query" or nil
 end
 
+---Returns whether the API's errors are known to have a code. A REST request may reach the user's own application.
+---@param request AwsRequest
+---@return boolean
+function protocols.names_errors(request)
+	return protocols.of(request) ~= "REST" or protocols.is_known(request.service)
+end
+
 -- JSON from an XML API comes from a proxy, whose "not found" says nothing about the resource.
 local function may_use_json(request)
 	return protocols.of(request) ~= "Query" and not REST_XML[request.service]
@@ -55,6 +62,8 @@ function protocols.encode(request)
 	if may_use_json(request) and request.body and request.body:find "^%s*{" then
 		headers["content-type"] = headers["content-type"] or "application/json"
 	end
+	-- API Gateway's management API otherwise responds in HAL, which has a different structure.
+	if request.service == "apigateway" then headers.accept = headers.accept or "application/json" end
 	return request.method or "GET", headers, request.body
 end
 

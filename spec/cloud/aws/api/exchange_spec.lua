@@ -230,7 +230,7 @@ describe("cloud.aws.api.request", function()
 	it("says nothing of permissions where somebody in between refused", function()
 		answers { status = 403, body = "<html>blocked by policy\n\n\tof the house</html>" }
 		local why = fails("http", ask())
-		assert.equal("ec2 DescribeTags in eu-west-1: the response is not from the AWS API; check any custom endpoint "
+		assert.equal("ec2 DescribeTags in eu-west-1: the response has no AWS error code; check any custom endpoint "
 			.. "(AWS_ENDPOINT_URL) or proxy (status 403: <html>blocked by policy of the house</html>)", why)
 	end)
 

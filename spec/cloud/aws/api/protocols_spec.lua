@@ -119,7 +119,7 @@ describe("a JSON request", function()
 			headers = { ["x-amzn-ErrorType"] = "UnrecognizedClientException:http://internal.example/#x" } } },
 		{ "auth", "SignatureDoesNotMatch", { status = 403, body = "<Error><Code>SignatureDoesNotMatch</Code></Error>" } },
 		{ "http", "status 400: Odd$", { status = 400, body = '{"code":"Odd","message":null}' } },
-		{ "http", "not from the AWS API", { status = 404, body = '{"__type":5,"code":404}' } },
+		{ "http", "has no AWS error code", { status = 404, body = '{"__type":5,"code":404}' } },
 	} do
 		it(("reports %q as %s"):format(case[2], case[1]), function()
 			mock.start { [ECS] = case[3] }
@@ -142,6 +142,34 @@ describe("a REST request", function()
 			status = 404, headers = { ["x-amzn-ErrorType"] = "ResourceNotFoundException" } } }
 		local result, response = aws.request(with(FUNCTIONS, { expect = { 404 } }))
 		assert.same({ false, "ResourceNotFoundException" }, { result, response.error.code })
+	end)
+
+	it("fails without a retry if a Lambda function failed, whatever its error is called", function()
+		local path = FUNCTIONS.path .. "/f/invocations"
+		for _, body in ipairs { '{"errorType":"TypeError","errorMessage":"why"}', '{"code":"ThrottlingException"}', "null" } do
+			local server = mock.start { ["POST https://lambda.eu-west-1.amazonaws.com" .. path] = {
+				status = 200, headers = { ["X-Amz-Function-Error"] = "Unhandled" }, body = body } }
+			local result, message, code, response = aws.request { service = "lambda", method = "POST", path = path }
+			assert.same({ nil, "http", 1 }, { result, code, #server.calls })
+			assert.matches("the Lambda function failed; check its log (Unhandled: " .. body, message, 1, true)
+			assert.same({ 200, body, "Unhandled" }, { response.status, response.body, response.error.code })
+		end
+	end)
+
+	for service, endpoint in pairs {
+		["execute-api"] = "https://id.execute-api.eu-west-1.amazonaws.com", lambda = "https://id.lambda-url.eu-west-1.on.aws",
+	} do
+		it("does not blame a proxy for a refusal by " .. endpoint, function()
+			mock.start { ["GET " .. endpoint .. "/a"] = { status = 403, body = '{"message":"Forbidden"}' } }
+			local _, message = aws.request { service = service, endpoint = endpoint, path = "/a" }
+			assert.equal(service .. ' GET /a in eu-west-1: status 403: {"message":"Forbidden"}', message)
+		end)
+	end
+
+	it("asks API Gateway's management API for JSON unless a header says otherwise", function()
+		local call, key = { service = "apigateway", path = "/restapis" }, "GET https://apigateway.eu-west-1.amazonaws.com/restapis"
+		assert.equal("application/json", exchange(call, key).headers.accept)
+		assert.equal("application/yaml", exchange(with(call, { headers = { Accept = "application/yaml" } }), key).headers.accept)
 	end)
 
 	it("does not mistake a gateway's JSON error for a missing S3 object", function()
@@ -167,6 +195,12 @@ describe("the endpoint", function()
 		end)
 	end
 
+	it("can be given for a service whose FIPS name is irregular", function()
+		env.AWS_USE_FIPS_ENDPOINT = "true"
+		local url = "https://fips.eks.us-east-2.amazonaws.com"
+		assert.equal("us-east-2", exchange({ service = "eks", path = "/", endpoint = url }, "GET " .. url .. "/").sign.region)
+	end)
+
 	it("can come from the profile", function()
 		env.AWS_CONFIG_FILE = here:write("config", "[default]\nservices = s\n[services s]\necs =\n  endpoint_url = http://own\n")
 		assert.equal("ecs", exchange(LIST, "POST http://own/").sign.service)
@@ -175,7 +209,9 @@ describe("the endpoint", function()
 	for url, region in pairs {
 		["https://iam.amazonaws.com"] = "us-east-1", ["https://iam.cn-north-1.amazonaws.com.cn"] = "cn-north-1",
 		["https://api.ecr.us-gov-east-1.amazonaws.com"] = "us-gov-east-1", ["http://proxy.my-rack-1.example"] = "eu-west-1",
-		["https://vpce-1.ecs.us-west-2.vpce.amazonaws.com"] = "us-west-2",
+		["https://vpce-1.ecs.us-west-2.vpce.amazonaws.com"] = "us-west-2", ["https://id.lambda-url.us-west-2.on.aws"] = "us-west-2",
+		["https://iam.us-gov.amazonaws.com"] = "us-gov-west-1", ["https://iam.us-gov.api.aws"] = "us-gov-west-1",
+		["https://iam.global.api.aws"] = "us-east-1", ["https://iam.global.api.aws.example"] = "eu-west-1",
 	} do
 		it(("%s is signed for %s unless a region is given"):format(url, region), function()
 			local key = "POST " .. url .. "/"
