@@ -13,11 +13,12 @@ local rest = require "sdk.rest"
 local TRUE = { ["1"] = true, t = true, ["true"] = true }
 
 -- The agent's URL.  Consul's own variable has no scheme as a rule, so `address` need not have one either.
+-- As in Consul's client, either https:// or CONSUL_HTTP_SSL turns TLS on, and neither turns it off.
 local function agent(given)
 	local address = given or os.getenv "CONSUL_HTTP_ADDR"
-	if not address or address == "" then return "http://127.0.0.1:8500" end
-	if address:find "^https?://" then return address end
-	return (TRUE[(os.getenv "CONSUL_HTTP_SSL" or ""):lower()] and "https://" or "http://") .. address
+	if not address or address == "" then address = "127.0.0.1:8500" end
+	local tls = address:find "^https://" or TRUE[(os.getenv "CONSUL_HTTP_SSL" or ""):lower()]
+	return (tls and "https://" or "http://") .. address:gsub("^https?://", "")
 end
 
 -- The service's own address, where it has one, else the node's.

@@ -54,9 +54,19 @@ describe("where a provider asks:", function()
 		for at, environment in pairs {
 			["http://127.0.0.1:8500"] = { CONSUL_HTTP_ADDR = "" }, ["http://10.0.0.1:8500"] = { CONSUL_HTTP_ADDR = "10.0.0.1:8500" },
 			["https://10.0.0.2:8501"] = { CONSUL_HTTP_ADDR = "10.0.0.2:8501", CONSUL_HTTP_SSL = "true" },
-			["http://10.0.0.3:8500"] = { CONSUL_HTTP_ADDR = "http://10.0.0.3:8500", CONSUL_HTTP_SSL = "true" },
+			["https://10.0.0.3:8500"] = { CONSUL_HTTP_ADDR = "http://10.0.0.3:8500", CONSUL_HTTP_SSL = "true" },
+			["https://10.0.0.4:8501"] = { CONSUL_HTTP_ADDR = "https://10.0.0.4:8501", CONSUL_HTTP_SSL = "false" },
+			["http://10.0.0.5:8500"] = { CONSUL_HTTP_ADDR = "http://10.0.0.5:8500", CONSUL_HTTP_SSL = "0" },
+			["https://127.0.0.1:8500"] = { CONSUL_HTTP_ADDR = "", CONSUL_HTTP_SSL = "1" },
 		} do
 			assert.equal(at .. "/v1/health/service/etcd?dc=two&tag=prod", first(make, environment).url)
+		end
+	end)
+
+	it("Consul's `address` over HTTPS if CONSUL_HTTP_SSL is set, and its `endpoint` as written", function()
+		for option, scheme in pairs { address = "^https:", endpoint = "^http:" } do
+			local function make() return consul.service { "etcd", [option] = "http://127.0.0.1:8500" } end
+			assert.matches(scheme, first(make, { CONSUL_HTTP_SSL = "true" }).url)
 		end
 	end)
 
