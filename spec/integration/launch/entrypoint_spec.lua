@@ -57,6 +57,14 @@ describe("the image's entrypoint", function()
 			start({ FLAGS = "aws" }, "--data-dir", "/a $b", "--pre-vote", "-name=x=y"))
 	end)
 
+	it("warns of each flag that etcd does not know, and continues", function()
+		assert.equal(0, proc.run { "sh", "-ec", 'install -D "$(command -v etcd)" "$0/stub/etcd"', root.dir, timeout = 30 }.status)
+		local warning = "entrypoint: warning: etcd has no flag %s and will ignore it; check the container's arguments\n"
+		assert.equal(warning:format "--data-dri" .. warning:format "-nmae"
+			.. with_etcd "aws ETCD_DATA_DRI=/a ETCD_NAME=b ETCD_NMAE=c ETCD_PRE_VOTE=true",
+			start({ FLAGS = "aws" }, "--data-dri", "/a", "--pre-vote", "--name=b", "-nmae=c"))
+	end)
+
 	it("refuses an argument that is no flag", function()
 		assert.matches('^entrypoint: expected a flag.*"b"\n$', start({ FLAGS = "aws" }, "--name=a", "b"))
 	end)
