@@ -14,7 +14,9 @@ Parameters:
     Type: AWS::EC2::VPC::Id
   Subnets:
     Type: List<AWS::EC2::Subnet::Id>
-    Description: Three subnets in different availability zones
+    Description: >-
+      Three subnets in different availability zones. Without public addresses, the nodes need a NAT gateway, or VPC
+      endpoints for EC2, Auto Scaling, S3 and CloudFormation.
   Token:
     Type: String
     Default: etcd-cluster
@@ -99,7 +101,7 @@ Resources:
         InstanceType: !Ref Type
         IamInstanceProfile: { Arn: !GetAtt Profile.Arn }
         SecurityGroupIds: [!Ref Nodes]
-        MetadataOptions: { HttpTokens: required, HttpPutResponseHopLimit: 1, InstanceMetadataTags: enabled }
+        MetadataOptions: { HttpTokens: required, HttpPutResponseHopLimit: 1 }
         UserData:
           Fn::Base64: !Sub |
             #!/bin/bash

@@ -13,7 +13,9 @@ Parameters:
     Type: AWS::EC2::VPC::Id
   Subnets:
     Type: List<AWS::EC2::Subnet::Id>
-    Description: Three subnets in different availability zones
+    Description: >-
+      Three subnets in different availability zones. Without public addresses, the nodes need a NAT gateway, or VPC
+      endpoints for EC2, Auto Scaling and CloudFormation.
   Token:
     Type: String
     Default: etcd-cluster
@@ -22,7 +24,7 @@ Parameters:
     ConstraintDescription: must consist of letters, digits, dots, underscores and hyphens
 
 Resources:
-  # Permissions for discovery. Neither action supports resource-level restrictions.
+  # Permissions for discovery. None of these actions supports resource-level restrictions.
   Role:
     Type: AWS::IAM::Role
     Properties:
@@ -36,7 +38,10 @@ Resources:
             Version: "2012-10-17"
             Statement:
               - Effect: Allow
-                Action: ["ec2:DescribeInstances", "autoscaling:DescribeAutoScalingGroups"]
+                Action:
+                  - "ec2:DescribeInstances"
+                  - "autoscaling:DescribeAutoScalingGroups"
+                  - "autoscaling:DescribeAutoScalingInstances"
                 Resource: "*"
   Profile:
     Type: AWS::IAM::InstanceProfile
@@ -73,7 +78,7 @@ Resources:
         InstanceType: !Ref Type
         IamInstanceProfile: { Arn: !GetAtt Profile.Arn }
         SecurityGroupIds: [!Ref Nodes]
-        MetadataOptions: { HttpTokens: required, HttpPutResponseHopLimit: 1, InstanceMetadataTags: enabled }
+        MetadataOptions: { HttpTokens: required, HttpPutResponseHopLimit: 1 }
         UserData:
           Fn::Base64: !Sub |
             #!/bin/bash

@@ -67,11 +67,11 @@ local function common_tests(it, path, unit)
 end
 
 cloud.describe(TEMPLATE, function(it)
-	it("asks for tokens, shows tags, and opens etcd's ports to its own groups", function(_, c)
+	it("asks for tokens, keeps tags out of the metadata, and opens etcd's ports to its own groups", function(_, c)
 		local outputs = deploy(c)
 		local text = c.moto:launch_template()
 		assert.is_truthy(text:find("<httpTokens>required</httpTokens>", 1, true))
-		assert.is_truthy(text:find("<instanceMetadataTags>enabled</instanceMetadataTags>", 1, true))
+		assert.is_nil(text:find("<instanceMetadataTags>enabled</instanceMetadataTags>", 1, true))
 		assert.is_truthy(text:find "<iamInstanceProfile><arn>arn:aws:iam::")
 		local rules = c.moto:call("ec2", "DescribeSecurityGroups",
 			{ ["Filter.1.Name"] = "ip-permission.group-id", ["Filter.1.Value.1"] = outputs.Clients })
@@ -83,7 +83,7 @@ cloud.describe(TEMPLATE, function(it)
 
 	it("its machines found a cluster, and are replaced one by one", function(w, c)
 		local outputs = deploy(c)
-		local group, seen = c.moto:members(outputs.Group), { group = outputs.Group, role = role(c, outputs) }
+		local group, seen = c.moto:members(outputs.Group), { role = role(c, outputs) }
 		c.moto:auth(true)
 		w.policy.finish = "true"
 		w:boot_all(c:machines(group, seen))
@@ -115,7 +115,7 @@ cloud.describe(SUPERVISED, function(it)
 
 	it("its machines are kept, back up to its bucket, and leave before they end", function(w, c)
 		local outputs = deploy(c, SUPERVISED)
-		local group, seen = c.moto:members(outputs.Group), { group = outputs.Group, role = role(c, outputs, "node") }
+		local group, seen = c.moto:members(outputs.Group), { role = role(c, outputs, "node") }
 		c.moto:auth(true)
 		w.policy.backup = ("{ to = s3 { bucket = %q, prefix = 'etcd/' } }"):format(outputs.Backups)
 		w.policy.register = "{ aws.in_service { hook = 'voter' } }"
