@@ -47,6 +47,7 @@
 ---@field missing Member[]    members of U, else founders of this disk's founding, for whose name or address no booting or live machine was listed
 ---@field deadline number     clock at which the run ends
 ---@field acts boolean?       set while this node bootstraps, joins or starts; without it a provider must change nothing
+---@field address string?     the IP address that this node's etcd last had, if a local interface still has it
 ---@field part boolean?       the list is a part of another, so that this machine need not be in it: inventory { self = false }
 ---@field standby boolean?    this node never joins; `inventory.own` then lets it be missing from the list
 

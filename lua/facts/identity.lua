@@ -4,9 +4,12 @@
 local check = require "util.check"
 local net = require "core.net"
 local guarded = require "util.guarded"
+local private = require "util.private"
 local tables = require "util.tables"
 
 local identity = {}
+
+local as_listed = private() -- by instance: `addresses`, before a variant replaced them
 
 local function bad(fmt, ...)
 	return nil, fmt:format(...), "parse"
@@ -85,6 +88,49 @@ local function derive_one(policy, inventory, instance)
 	return true
 end
 
+local function is_taken(inventory, variant)
+	return tables.any(inventory.instances, function(other)
+		return other.id ~= variant.id and other.state ~= "dead" and other.peer_url == variant.peer_url
+	end)
+end
+
+---Returns copies of an instance that has other addresses, one for each address that the policy can use, in the
+---provider's order of preference. Each copy has its own `addresses`, name and URLs.
+---@param policy Policy
+---@param inventory Inventory
+---@param instance Instance
+---@return Instance[]
+function identity.variants(policy, inventory, instance)
+	if not instance.other_addresses then return {} end
+	local variants, listed = {}, as_listed(instance).addresses or instance.addresses
+	local function add(kind, address)
+		local variant = tables.copy(instance)
+		variant.addresses, variant.peer_url, variant.client_url = tables.copy(listed), nil, nil
+		if kind then variant.addresses[kind] = address end
+		local usable = derive_one(policy, inventory, variant) and variant.peer_url
+		if usable and not (kind and is_taken(inventory, variant)) then table.insert(variants, variant) end
+	end
+	add()
+	for _, kind in ipairs(check.address_keys) do
+		for _, address in ipairs(listed[kind] and instance.other_addresses[kind] or {}) do
+			if address ~= listed[kind] then add(kind, address) end
+		end
+	end
+	return variants
+end
+
+---Gives an instance the addresses, name and URLs of one of its variants.
+---@param instance Instance
+---@param variant Instance
+---@return boolean moved
+function identity.adopt(instance, variant)
+	local moved = instance.peer_url ~= variant.peer_url
+	as_listed(instance).addresses = as_listed(instance).addresses or instance.addresses
+	instance.addresses, instance.peer_url, instance.client_url = variant.addresses, variant.peer_url, variant.client_url
+	if moved then instance.etcd_name = variant.etcd_name end -- otherwise it may be a name from the roll call
+	return moved
+end
+
 -- Writes etcd_name, peer_url and client_url into every instance.  No two that may be alive share a
 -- name or an address.  A dead one may have neither any more: clouds take tags and host names away.
 ---@param policy Policy
@@ -94,7 +140,12 @@ function identity.derive(policy, inventory)
 	local names, taken = {}, {}
 	for _, instance in ipairs(inventory.instances) do
 		local fine, why, code = derive_one(policy, inventory, instance)
-		if not fine and instance.state ~= "dead" then return nil, why, code end
+		local variant = not instance.peer_url and identity.variants(policy, inventory, instance)[1]
+		if variant then
+			identity.adopt(instance, variant)
+		elseif not fine and instance.state ~= "dead" then
+			return nil, why, code
+		end
 		if instance.state ~= "dead" then
 			local name, peer = instance.etcd_name, instance.peer_url
 			if names[name] then

@@ -21,7 +21,10 @@ local PERMANENT = { parse = true, usage = true, missing = true, denied = true } 
 ---@field records TimelineRecord[]?  those that this node knows
 ---@field cache table?  keeps the files that were read, which never change, for the next call
 
-local function peer_urls(meta)
+---Returns the peer URLs of a backup's members, or nil if its metadata has no valid ones.
+---@param meta table
+---@return string[]?
+function catalog.peer_urls(meta)
 	local urls = {}
 	for _, member in ipairs(type(meta.members) == "table" and meta.members or {}) do
 		if type(member) ~= "table" or type(member.peer_urls) ~= "table" then return nil end
@@ -73,7 +76,7 @@ function catalog.read(store, options)
 	stored, message = task.map(list, function(entry)
 		local backup = guarded.copy(entry)
 		if backup.json then backup.meta, backup.problem, backup.opaque = cached(backup.name, metadata.read, backup) end
-		backup.peer_urls = backup.meta and peer_urls(backup.meta)
+		backup.peer_urls = backup.meta and catalog.peer_urls(backup.meta)
 		return backup
 	end, CONCURRENCY)
 	if not stored then return nil, message, "usage" end

@@ -86,6 +86,7 @@ local function discover(providers, ask)
 	local parts, why, code = task.map(providers, function(provider)
 		local part, problem, kind = provider {
 			missing = ask.missing or {}, deadline = ask.deadline, acts = ask.acts, standby = ask.standby, part = true,
+			address = ask.address,
 		}
 		if not part then return nil, problem, kind end
 		return inventory.make { -- a function of the policy's may have returned anything

@@ -6,12 +6,14 @@
 -- SPDX-License-Identifier: MIT
 local catalog = require "history.catalog"
 local check = require "util.check"
+local clusters = require "facts.clusters"
 local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local installer = require "etcd.storage.installer"
 local log = require "core.log"
 local marker = require "standing.marker"
+local member_addresses = require "facts.member_addresses"
 local new_timeline = require "restore.new_timeline"
 local origin = require "standing.origin"
 local restore = require "restore.restore"
@@ -104,6 +106,14 @@ local function without_drills(history, reached)
 	return timeline_records.build(history.stored, records, history.now)
 end
 
+-- If an instance has several addresses, the snapshot decides between them, since it is all that the nodes share.
+local function listed_members(run, f, snapshot)
+	local urls = catalog.peer_urls(snapshot.source.metadata or {})
+	local former = urls and { { peer_urls = urls } } or database.members(snapshot.file)
+	local moved = f.inventory and member_addresses.retain(run.policy, f.inventory, former)
+	return moved and clusters.founders(f.inventory) or f.founding.list
+end
+
 ---(waits) Returns the cluster that this snapshot becomes.
 ---@param run Run
 ---@param f Facts
@@ -116,7 +126,7 @@ function manual_restore.plan(run, f, history, snapshot, options)
 	local stored = run.policy.marker and marker.look(run.policy.marker).marker
 	local marked = stored and timeline_records.of_marker(stored)
 	if marked and not history.clusters[marked.cluster_id] then history = catalog.extend(history, marked) end
-	local members, meta, taken = options.members or f.founding.list, snapshot.source.metadata, {}
+	local members, meta, taken = options.members or listed_members(run, f, snapshot), snapshot.source.metadata, {}
 	for _, id in pairs { f.journal.seen, f.data_dir.cluster_id, table.unpack(f.journal.clusters) } do
 		taken[etcd.hex(id)] = true
 	end

@@ -59,6 +59,8 @@ function hosts.requested(etcd, f, required, previous)
 	add(set, required)
 	add(set, { "localhost", "127.0.0.1", "::1" })
 	add(set, instance and instance.addresses or previous)
+	local others = etcd.tls.issue.ca_key and instance and instance.other_addresses -- a command may refuse them
+	for _, list in pairs(others or {}) do add(set, list) end
 	add(set, type(listen) == "table" and listen.client or nil)
 	return check.sorted(set)
 end

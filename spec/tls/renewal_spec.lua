@@ -57,6 +57,15 @@ describe("certificate renewal", function()
 		end)
 	end
 
+	it("covers the instance's other addresses, which peers may see as the source, but asks no command for them", function()
+		f.inventory = { self = "a", instances = { { id = "a", addresses = {}, other_addresses = { private_v4 = { "10.9.0.1" } } } } }
+		assert.truthy(attempt {}.renewed)
+		assert.same({ "10.0.0.1", "10.9.0.1", "127.0.0.1", "::1", "localhost" }, installed().names)
+		assert(fs.remove(cert))
+		assert.truthy(attempt { command = pki.command(ca) }.renewed)
+		assert.same({ "10.0.0.1", "127.0.0.1", "::1", "localhost" }, installed().names)
+	end)
+
 	describe("with a registered name", function()
 		local register = { require "sdk.dns".publishes(function() end, "etcd.example.com", true) }
 		local function covers_name()

@@ -10,6 +10,7 @@ local guarded = require "util.guarded"
 local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
 local log = require "core.log"
+local multihomed = require "reconcile.observe.multihomed"
 local net = require "core.net"
 local observe = require "reconcile.observe.observe"
 local paths = require "util.paths"
@@ -104,6 +105,10 @@ local function discover_urls(policy, options)
 	if not urls or not foreign then
 		log.error "two clusters have quorum (split brain), so there is no safe list of URLs; run etcd-bootstrap diagnose"
 		return nil, exit.SPLIT_BRAIN
+	end
+	if listed and not next(urls) and multihomed.any(listed) then
+		local run <close> = runs.command(policy, options)
+		multihomed.search(run, { inventory = listed, probes = {}, data_dir = observe.disk(run) })
 	end
 	for _, instance in ipairs(not next(urls) and listed and listed.instances or {}) do
 		if instance.client_url and instance.state ~= "dead" and instance.state ~= "leaving" and not foreign[instance.id] then

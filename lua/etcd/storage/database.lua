@@ -6,6 +6,8 @@
 -- What a transaction can reach is not written over before it is replaced by the next but one.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
+local json = require "core.json"
+local net = require "core.net"
 
 local database = {}
 
@@ -285,6 +287,30 @@ function database.user(path, name)
 		return value ~= nil and { value } or nil
 	end)
 	return found and found[1]
+end
+
+local function valid_urls(list)
+	local urls = {}
+	for _, text in ipairs(type(list) == "table" and list or {}) do
+		urls[#urls + 1] = (type(text) == "string" and net.url(text) or {}).url
+	end
+	return urls
+end
+
+---Returns the members that the database lists, as far as it is readable.
+---@param path string
+---@return {id: Id?, name: string, peer_urls: string[], client_urls: string[]}[]
+function database.members(path)
+	local members = {}
+	database.each(path, "members", function(key, value)
+		local member = json.decode(value)
+		members[#members + 1] = type(member) == "table" and {
+			id = etcd.decimal(key), name = type(member.name) == "string" and member.name or "",
+			peer_urls = valid_urls(member.peerURLs), client_urls = valid_urls(member.clientURLs),
+		} or nil
+		return true
+	end)
+	return members
 end
 
 ---Returns whether the database lists a member.

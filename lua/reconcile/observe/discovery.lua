@@ -1,5 +1,6 @@
 -- discovery.lua - asks the provider who the machines are, beside everything else that a look does.
 -- SPDX-License-Identifier: MIT
+local net = require "core.net"
 local task = require "core.task"
 local alive = require "facts.liveness"
 local facts = require "facts.clusters"
@@ -7,6 +8,7 @@ local identity = require "facts.identity"
 local later = require "util.lazy"
 local inventories = later "sdk.inventory"
 local standby = require "util.standby"
+local tables = require "util.tables"
 local tasks = require "util.task"
 local guarded = require "util.guarded"
 local private = require "util.private"
@@ -54,13 +56,19 @@ function machines.unasked(run)
 	return false
 end
 
+local function last_address(run)
+	local last = run.state:recall "me"
+	local address = last and (last.own or last.address)
+	return address and tables.contains(net.interfaces(), address) and address or nil
+end
+
 local function read(run, known)
 	local began, last, missing = task.now(), known.last, known.missing
 	if last and run.approvals and last.read < run.approvals.granted_at then last = nil end
 	if last and last.lag > 0 and began - last.read < REUSE and not machines.unasked(run) then return last end
 	local ask = {
 		missing = guarded.copy(missing), deadline = began + machines.patience(run), acts = run.acts or nil,
-		standby = standby.is(run.policy) or nil,
+		standby = standby.is(run.policy) or nil, address = last_address(run),
 	}
 	local _ <close> = ask.standby and standby.discovery()
 	local list, why, code = guarded.read("discover", run.policy.discover, inventories.read,

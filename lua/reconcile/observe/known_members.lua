@@ -4,7 +4,6 @@
 local clusters = require "facts.clusters"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
-local json = require "core.json"
 local net = require "core.net"
 local probing = require "standing.probing"
 local tables = require "util.tables"
@@ -51,13 +50,9 @@ end
 function known_members.stored(run, f)
 	local urls = {}
 	if f.data_dir.state ~= "member" or f.data_dir.locked then return urls end
-	database.each(run.place.database, "members", function(_, value)
-		local member = json.decode(value)
-		for _, text in ipairs(type(member) == "table" and type(member.peerURLs) == "table" and member.peerURLs or {}) do
-			urls[#urls + 1] = (type(text) == "string" and net.url(text) or {}).url
-		end
-		return true
-	end)
+	for _, member in ipairs(database.members(run.place.database)) do
+		table.move(member.peer_urls, 1, #member.peer_urls, #urls + 1, urls)
+	end
 	return urls
 end
 

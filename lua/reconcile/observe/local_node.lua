@@ -7,7 +7,9 @@ local check = require "util.check"
 local discovery = require "reconcile.observe.discovery"
 local identity = require "facts.identity"
 local lazy = require "util.lazy"
+local database = lazy "etcd.storage.database"
 local launched = lazy "launch.launched"
+local multihomed = require "reconcile.observe.multihomed"
 local names = require "reconcile.observe.hostnames"
 
 local me = {}
@@ -36,6 +38,10 @@ local function unremembered(run, data)
 		if url and not check.member_name(founder.name) then mine.name = mine.name or founder.name end
 	end
 	if data.state ~= "member" then return mine end
+	for _, member in ipairs(not data.locked and database.members(run.place.database) or {}) do
+		local url = member.id == data.member_id and member.peer_urls[1] and net.url(member.peer_urls[1])
+		if url and identity.is_local(url.host) then mine.address, mine.peer_urls = url.host, member.peer_urls end
+	end
 	mine.name = mine.name or "id-" .. etcd.hex(data.member_id)
 	for _, address in ipairs(net.interfaces() or {}) do
 		mine.address = mine.address or names.reachable(address) and address or nil
@@ -62,6 +68,7 @@ end
 -- Who this machine is; an earlier list still says so while the provider is silent.
 local function configured(run, inventory, data)
 	inventory = inventory or discovery.last(run)
+	multihomed.apply(run, inventory, data)
 	local mine, why
 	if inventory then mine, why = identity.me(run.configured or run.policy, inventory) end
 	local known = me.remembered(run, data)

@@ -19,6 +19,7 @@ local locator = require "launch.locator"
 local machines = require "reconcile.observe.discovery"
 local marker = later "standing.marker"
 local me = require "reconcile.observe.local_node"
+local multihomed = require "reconcile.observe.multihomed"
 local names = require "reconcile.observe.hostnames"
 local neighbours = later "facts.neighbours"
 local observers = require "reconcile.observers"
@@ -241,6 +242,11 @@ local function gather(run, f, asking)
 	f.me, f.inventory, f.inventory_why = identify(run, f.data_dir, asking)
 	assume_identity(run, f)
 	ask(run, f)
+	if multihomed.search(run, f) then
+		f.me = me.of(run, f.inventory, f.data_dir)
+		assume_identity(run, f)
+		ask(run, f)
+	end
 	probes.doubt(run, f.probes, f.data_dir) -- needs the reading from before the probes: a later one may be ahead of them
 	if f.data_dir.state == "member" then removal.verify(run, f.probes, f.data_dir) end
 	succession.observe(run, f)
@@ -325,6 +331,7 @@ end
 -- (waits) Intact data leaves half of its time for the pass that follows a query through the store.
 local function pass_with_store(run)
 	local f = pass(run)
+	if f.data_dir.state == "empty" and multihomed.follow_backup(run, f) then f = pass(run) end
 	if f.data_dir.state ~= "member" or f.quick or f.cluster then return f end
 	return twin.check_moved_disk(run, f, { timeout = look.left(run) / 2, observe = pass, resolve = names.resolve })
 end

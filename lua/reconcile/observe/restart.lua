@@ -9,6 +9,7 @@ local facts = require "facts.clusters"
 local identity = require "facts.identity"
 local machines = require "reconcile.observe.discovery"
 local me = require "reconcile.observe.local_node"
+local multihomed = require "reconcile.observe.multihomed"
 local names = require "reconcile.observe.hostnames"
 local probes = require "reconcile.observe.probes"
 local probing = require "standing.probing"
@@ -51,6 +52,7 @@ local function same_me(run, data, asking)
 	local patience = mine and (not mine.on_interface and machines.PATIENCE or not mine.trails and LOCAL)
 	if patience then machines.await(run, asking, patience) end
 	local last = machines.last(run)
+	multihomed.apply(run, last, data)
 	local now = last and identity.me(run.policy, last)
 	if mine and now and not (now.name == mine.name and now.address == mine.address) then return nil end
 	if mine and now then mine.own = now.own end

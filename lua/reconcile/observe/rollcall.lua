@@ -79,8 +79,11 @@ function calling.listen(run, f, bodies)
 end
 
 local function start_answering(run, f)
-	if calling.answers(run) or not run.acts or not f.me.peer_urls[1] then return end
+	if not run.acts or not f.me.peer_urls[1] then return end
 	local tls, url = run.policy.etcd.tls, net.url(identity.peer_listen(run.policy, f))
+	if calling.answers(run) and state_of(run).url == url.url then return end
+	calling.stop(run)
+	state_of(run).url = url.url
 	local secure = url.scheme == "https"
 	if secure and not (tls.verify and not tls.peer_auto) and run.once("forged roll call", true) then
 		log.warn("peer certificates are not verified, so any host on this network can impersonate a node during "

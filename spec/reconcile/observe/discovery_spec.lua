@@ -14,7 +14,7 @@ describe("machines", function()
 
 	before_each(function()
 		asked, lag = {}, 15
-		run = { deadline = task.now() + 60, policy = { discover = function(ask)
+		run = { state = { recall = function() end }, deadline = task.now() + 60, policy = { discover = function(ask)
 			local names = {}
 			for i, member in ipairs(ask.missing) do names[i] = member.name end
 			asked[#asked + 1] = table.concat(names, " ")
@@ -75,7 +75,7 @@ describe("a provider's machines", function()
 			table.insert(asked, ask)
 			return answer()
 		end }, POLICY)
-		run = { policy = policy, deadline = 130 }
+		run = { policy = policy, deadline = 130, state = { recall = function() end } }
 	end)
 	after_each(function()
 		real.stop(run)
@@ -89,6 +89,16 @@ describe("a provider's machines", function()
 	local function ask()
 		return real.await(run, real.ask(run), 5)
 	end
+
+	it("are told this node's last address only while an interface has it", function()
+		for address, told in pairs { ["127.0.0.1"] = true, ["192.0.2.77"] = false } do
+			local got
+			run.policy.discover = function(request) got = request end
+			run.state.recall = function() return { address = address } end
+			machines.await(run, machines.ask(run), 5)
+			assert.equal(told and address or nil, got.address)
+		end
+	end)
 
 	it("are told where the run may change things", function()
 		answer, run.acts = function() return list() end, true

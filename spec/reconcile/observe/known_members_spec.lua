@@ -6,10 +6,12 @@ local states = require "etcd.storage.state"
 
 describe("the known members", function()
 	local run, f, stored, response
+	local database = fresh("etcd.storage.database", {})
+	function database.each(_, _, visit)
+		for _, value in ipairs(stored) do assert(visit("id", value)) end
+	end
 	local known_members = fresh("reconcile.observe.known_members", {
-		["etcd.storage.database"] = { each = function(_, _, visit)
-			for _, value in ipairs(stored) do assert(visit("id", value)) end
-		end },
+		["etcd.storage.database"] = database,
 		["standing.probing"] = { at = function(_, _, urls) return { [urls[1]] = response } end },
 	})
 

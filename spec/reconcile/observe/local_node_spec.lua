@@ -16,7 +16,7 @@ end
 
 local function a_run(remembered, last)
 	return { policy = POLICY, state = { recall = function(_, key) return key == "me" and remembered or nil end },
-		listed = last }
+		listed = last, place = { database = "/nonexistent" } }
 end
 
 local function disk(state, more)
@@ -95,6 +95,14 @@ describe("me.of", function()
 		assert.same({ ("http://%s:2379"):format(build.address "b") }, mine.client_urls)
 		founders[2].name = "b=c"
 		assert.equal("id-66", me.of(a_run(), nil, disk("member", { founders = founders, member_id = "102" })).name)
+	end)
+
+	it("has its member's address in the database, whichever interface comes first", function()
+		local members = stub(require "etcd.storage.database", "members",
+			{ { id = "255", peer_urls = { "http://192.0.2.20:2380" } }, { id = "7", peer_urls = { "http://192.0.2.9:2380" } } })
+		finally(function() members:revert() end)
+		net.interfaces = function() return { "192.0.2.9", "192.0.2.20" } end
+		assert.same({ "http://192.0.2.20:2379" }, me.of(a_run(), nil, disk("member", { member_id = "255" })).client_urls)
 	end)
 
 	it("has the first address that others could reach, where the log tells none", function()

@@ -1,0 +1,144 @@
+-- Finds out which address the member of an instance uses, if the instance has several. The evidence is the member
+-- lists of running etcds, or else this node's data, or else the backup that is being restored.
+--
+-- A node without data ignores its own past unless a cluster responds, because the nodes of a bootstrap must all
+-- arrive at the same addresses.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local clusters = require "facts.clusters"
+local hostnames = require "reconcile.observe.hostnames"
+local identity = require "facts.identity"
+local lazy = require "util.lazy"
+local database = lazy "etcd.storage.database"
+local log = require "core.log"
+local member_addresses = lazy "facts.member_addresses"
+local net = require "core.net"
+local private = require "util.private"
+local probing = require "standing.probing"
+local tables = require "util.tables"
+
+local multihomed = {}
+
+-- By state directory, which outlasts a supervisor's runs. `listed` has the members in the last pass's responses,
+-- `restored` those of the backup, and `former` this node's member before it was removed for a rejoin.
+local state_of = private(function() return { listed = {}, restored = {}, former = {} } end)
+
+---Returns whether any instance has other addresses.
+---@param inventory Inventory?
+---@return boolean
+function multihomed.any(inventory)
+	return inventory ~= nil and tables.any(inventory.instances, function(instance) return instance.other_addresses end)
+end
+
+local function stored_members(run, data)
+	local members = data.state == "member" and not data.locked and database.members(run.place.database) or {}
+	return members[1] and members or data.founders or {}
+end
+
+local function remembered_members(run, data)
+	local known, members = run.state:recall "members", {}
+	if not known or data.state == "empty" or (data.cluster_id or known.cluster_id) ~= known.cluster_id then return nil end
+	for i, member in ipairs(known.addresses) do
+		members[i] = { name = member.name, peer_urls = { member.peer_url }, client_urls = { member.client_url } }
+	end
+	return members
+end
+
+-- An empty node does not take another instance's member for its own: it may only hold that one's floating address.
+local function own_members(run, data, variants, members)
+	local state = state_of(run.state)
+	if data.member_id then
+		return { clusters.find(state.listed, data.member_id) or clusters.find(stored_members(run, data), data.member_id) }
+	end
+	local named = tables.filter(members, function(member) return tables.find(variants, "etcd_name", member.name) end)
+	if named[1] or not state.listed[1] then state.former = named end
+	return state.former[1] and state.former
+		or tables.filter(members, function(member) return data.state ~= "empty" or (member.name or "") == "" end)
+end
+
+-- A provider may offer one address as either kind, which must not defeat a change from one kind to the other.
+local function changed_kind(before, now)
+	return before ~= now and tables.contains(check.address_keys, before) and tables.contains(check.address_keys, now)
+end
+
+-- (waits) Returns the set of the hosts that this node's member uses or last used.
+local function own_hosts(run, data, variants, members)
+	local hosts, last = member_addresses.hosts(own_members(run, data, variants, members)), run.state:recall "me"
+	if last and (data.state ~= "empty" or state_of(run.state).listed[1] and last.id == variants[1].id) then
+		for _, host in pairs { last.address, last.own } do hosts[host] = true end
+	end
+	if last and changed_kind(last.wanted, run.policy.etcd.address) then hosts = {} end
+	local name = assert(net.url(variants[1].peer_url)).host
+	if not net.address(name) then
+		local resolved = hostnames.resolve(run, { [name] = true })[name] or {}
+		for _, address in ipairs(tables.contains(resolved, last and last.own) and { last.own } or resolved) do
+			hosts[address] = true
+		end
+	end
+	return hosts
+end
+
+---(waits) Moves the instances to the addresses of their members, as far as those are known.
+---@param run Run
+---@param inventory Inventory?
+---@param data DataDir
+---@return boolean changed
+function multihomed.apply(run, inventory, data)
+	if not inventory or not multihomed.any(inventory) then return false end
+	local state, mine = state_of(run.state), clusters.myself(inventory)
+	local members = state.listed[1] and state.listed or data.state == "empty" and state.restored
+		or data.unused and {} or remembered_members(run, data) or stored_members(run, data)
+	local variants = mine and identity.variants(run.policy, inventory, mine) or {}
+	local changed = member_addresses.retain(run.policy, inventory, members,
+		variants[1] and own_hosts(run, data, variants, members))
+	if run.acts and mine and variants[1] and variants[1].peer_url ~= mine.peer_url and state.logged ~= mine.peer_url then
+		state.logged = mine.peer_url
+		log.info(("keeping this member's address %s, although a new member on this node would get %s")
+			:format(net.url(mine.peer_url).host, net.url(variants[1].peer_url).host))
+	end
+	return changed
+end
+
+-- Returns whether an instance responds at its present address, or a cluster with quorum says where its member is.
+local function is_located(f, instance)
+	local probe = f.probes[instance.id]
+	if probe and (clusters.is_etcd(probe) or probe.verdict == "waiting") then return true end
+	return tables.any(f.probes, function(other)
+		return other.verdict == "quorum" and tables.find(other.members, "name", instance.etcd_name)
+	end)
+end
+
+---(waits) Learns the members' addresses from this pass's probes, and from the other addresses of the instances that did
+---not respond. Without those, a new node would overlook a cluster that runs entirely on a second network.
+---@param run Run
+---@param f {inventory: Inventory?, probes: table<string, Probe>, data_dir: DataDir}
+---@return boolean changed  the instances must be probed again
+function multihomed.search(run, f)
+	if not multihomed.any(f.inventory) then return false end
+	local urls, listed = {}, {}
+	for _, instance in ipairs(f.inventory.instances) do
+		local wanted = instance.state ~= "dead" and not is_located(f, instance)
+		for _, variant in ipairs(wanted and identity.variants(run.policy, f.inventory, instance) or {}) do
+			local probed = variant.peer_url == instance.peer_url
+			if not probed and not tables.contains(urls, variant.peer_url) then table.insert(urls, variant.peer_url) end
+		end
+	end
+	for _, probes in ipairs { f.probes, probing.at(run, f, urls) } do
+		for _, probe in pairs(probes) do
+			for _, member in ipairs(probe.members or {}) do table.insert(listed, member) end
+		end
+	end
+	state_of(run.state).listed = listed
+	return multihomed.apply(run, f.inventory, f.data_dir)
+end
+
+---(waits) Learns the members' addresses from the backup that an automatic restore has selected.
+---@param run Run
+---@param f Facts
+---@return boolean changed
+function multihomed.follow_backup(run, f)
+	state_of(run.state).restored = { { peer_urls = f.restore and f.restore.peer_urls or {} } }
+	return multihomed.apply(run, f.inventory, f.data_dir)
+end
+
+return multihomed
