@@ -52,6 +52,10 @@ local function name_in(records)
 	end
 end
 
+local function after(list, index)
+	return list[index + 1] and table.move(list, index + 1, #list, 1, {})
+end
+
 -- (waits) A target -> {instance, records, lost: why it is not known where it is} | nil, message, code
 local function machine(target, o)
 	local got, why, code = task.all(function() return dns.addresses(target, o) end, function()
@@ -69,6 +73,8 @@ local function machine(target, o)
 	end
 	return { records = at.records, lost = lost, instance = { id = name or target, why = lost, addresses = {
 		hostname = target, private_v4 = at.v4[1], public_v4 = at.v4[2], private_v6 = at.v6[1], public_v6 = at.v6[2],
+	}, other_addresses = { -- so that a new record does not move the member
+		private_v4 = after(at.v4, 1), public_v4 = after(at.v4, 2), private_v6 = after(at.v6, 1), public_v6 = after(at.v6, 2),
 	} } }
 end
 

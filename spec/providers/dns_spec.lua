@@ -89,6 +89,7 @@ describe("machines in DNS", function()
 		assert.same({ "c.example.com", 3, true, "unknown", 15 },
 			{ found.self, found.desired, found.complete, found.gone, found.lag })
 		assert.equal("a.example.com", found.instances[1].addresses.hostname)
+		assert.same({ private_v4 = { "203.0.113.1" } }, found.instances[1].other_addresses)
 	end)
 
 	case("are known after two questions, one after the other", function()

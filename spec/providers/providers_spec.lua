@@ -34,6 +34,16 @@ describe("providers.static", function()
 		end)
 	end
 
+	it("reports every local address of this node's name, and does not choose between two local entries", function()
+		local resolve, interfaces = net.resolve, net.interfaces
+		finally(function() net.resolve, net.interfaces = resolve, interfaces end)
+		net.resolve = function() return { "192.0.2.3", "192.0.2.9", "192.0.2.2" } end
+		net.interfaces = function() return { "192.0.2.2", "192.0.2.3", "192.0.2.4" } end
+		local own = assert(static { "a" } {}).instances[1]
+		assert.same({ "192.0.2.2", { "192.0.2.3" } }, { own.addresses.private_v4, own.other_addresses.private_v4 })
+		assert.matches("more than one instance (192.0.2.4, a)", select(2, static { "a", "192.0.2.4" } {}), 1, true)
+	end)
+
 	it("takes the desired size as given", function()
 		assert.equal(3, assert(static { "127.0.0.2", self = "127.0.0.2", desired = 3 } {}).desired)
 	end)

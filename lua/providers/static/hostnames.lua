@@ -33,20 +33,29 @@ local function resolve(instances)
 	return resolved
 end
 
----Returns the instances that have a matching address, and the first such address of each.
----@return Instance[], table<Instance, string>
+---Returns the instances that have a matching address, and the matching addresses of each.
+---@return Instance[], table<Instance, string[]>
 local function select_by_address(resolved, matches)
-	local instances, first = {}, {}
+	local instances, matching = {}, {}
 	for instance, addresses in pairs(resolved) do
-		for _, address in ipairs(addresses) do
-			if not first[instance] and matches(address) then instances[#instances + 1], first[instance] = instance, address end
-		end
+		local list = {}
+		for _, address in ipairs(addresses) do list[#list + 1] = matches(address) and address or nil end
+		if list[1] then instances[#instances + 1], matching[instance] = instance, list end
 	end
-	return instances, first
+	return instances, matching
+end
+
+-- etcd listens on the first address, unless it already uses one of the others.
+local function set_addresses(instance, list)
+	local function kind_of(address) return address:find ":" and "private_v6" or "private_v4" end
+	local kind, others = kind_of(list[1]), {}
+	for i = 2, #list do others[#others + 1] = kind_of(list[i]) == kind and list[i] or nil end
+	instance.addresses[kind] = list[1]
+	if others[1] then instance.other_addresses = { [kind] = others } end
 end
 
 ---(waits) Sets `listing.self` if it is missing, and adds this node's IP address to its instance. Leaves an invalid or
----ambiguous listing unchanged for inventory.make to report.
+---ambiguous listing for inventory.make to report.
 ---@param listing table
 function hostnames.locate(listing)
 	local instances = inventory.instances(listing.instances)
@@ -55,6 +64,11 @@ function hostnames.locate(listing)
 	for _, address in ipairs(net.interfaces() or {}) do interfaces[address] = not is_loopback(address) end
 	local on_interface, interface_of = select_by_address(resolved, function(address) return interfaces[address] end)
 	local on_loopback, loopback_of = select_by_address(resolved, is_loopback)
+	if on_interface[2] and not listing.self then
+		for _, instance in ipairs(on_interface) do set_addresses(instance, interface_of[instance]) end
+		listing.instances = instances
+		return
+	end
 
 	-- Debian's /etc/hosts maps the node's own name to 127.0.1.1. That identifies the node, but peers cannot reach it
 	-- there, unless the whole cluster is on this host.
@@ -69,8 +83,8 @@ function hostnames.locate(listing)
 	end
 	if not own or not own.by_hostname then return end
 	local single_host = #on_loopback > 1 or own.addresses.hostname == "localhost"
-	local address = interface_of[own] or single_host and loopback_of[own]
-	if address then own.addresses[address:find ":" and "private_v6" or "private_v4"] = address end
+	local addresses = interface_of[own] or single_host and loopback_of[own]
+	if addresses then set_addresses(own, addresses) end
 	listing.self, listing.instances = own.id, instances
 end
 
