@@ -136,15 +136,37 @@ local function tell_apart(seen)
 	end
 end
 
+-- A new member gets the VM's best address. The others are listed too, so that an existing member keeps its own.
+---@param vm vsphere.VM
+local function instance_of(vm)
+	local addresses, others = {}, {}
+	for kind, address in pairs(vm.addresses) do
+		local ranked = vm.ranked_addresses and vm.ranked_addresses[kind] or { address }
+		addresses[kind], others[kind] = ranked[1], ranked[2] and ranked
+	end
+	return {
+		id = vm.name, addresses = addresses, other_addresses = others, state = state_of(vm), why = vm.mismatch,
+		tags = { uuid = vm.uuid },
+	}
+end
+
+-- VMware Tools can omit an address that this node has, as in their first report after a boot.
+local function add_local_address(instance, address, network)
+	local kind = address:find ":" and "private_v6" or "private_v4"
+	if network and not net.inside(address, network) then return end
+	local list = instance.other_addresses[kind] or { instance.addresses[kind] }
+	for _, listed in ipairs(list) do
+		if listed == address then return end
+	end
+	table.insert(list, address)
+	instance.other_addresses[kind] = list
+end
+
 -- What `inventory {}` takes.
 ---@param result vsphere.Result
-local function list_of(o, result, part)
+local function list_of(o, result, ask)
 	local seen = { machines = {}, mine = result.own }
-	for ref, vm in pairs(result.vms) do
-		seen.machines[ref] = {
-			id = vm.name, addresses = vm.addresses, state = state_of(vm), why = vm.mismatch, tags = { uuid = vm.uuid },
-		}
-	end
+	for ref, vm in pairs(result.vms) do seen.machines[ref] = instance_of(vm) end
 	local instances, hosts, doubt = {}, {}, nil
 	tell_apart(seen)
 	for i, ref in ipairs(options.sorted(seen.machines)) do
@@ -158,9 +180,13 @@ local function list_of(o, result, part)
 	if result.unreadable[1] then
 		doubt = ("vSphere cannot read the configuration of VM %s; repair or unregister that VM"):format(result.unreadable[1])
 	end
+	local self = self_of(seen, o.self, ask.part)
+	for _, instance in ipairs(instances) do
+		if instance.id == self and ask.address then add_local_address(instance, ask.address, o.network) end
+	end
 	-- Only a member in `forgotten` counts as dead: no VM on the whole server has its name, UUID or address.
 	return {
-		self = self_of(seen, o.self, part), instances = instances, desired = o.desired, complete = not doubt, why = doubt,
+		self = self, instances = instances, desired = o.desired, complete = not doubt, why = doubt,
 		gone = "unknown", forgotten = result.deleted, lag = LAG, source = "vsphere",
 	}
 end
@@ -175,16 +201,30 @@ local function warn_if_insecure(o)
 	end
 end
 
+-- `warned` is the set of the VMs that have had their warning.
+local function warn_of_ties(result, warned)
+	for _, ref in ipairs(options.sorted(result.vms)) do
+		local vm = result.vms[ref]
+		if vm.tied_addresses and not vm.mismatch and not warned[ref] then
+			warned[ref] = true
+			log.warn(("vsphere: VM %s has several addresses that could be etcd's (%s), and a new member gets the first. "
+				.. "To choose, set the provider option `network` to a network name or CIDR that has only one of them")
+				:format(vm.name, table.concat(vm.tied_addresses, ", ")))
+		end
+	end
+end
+
 return setmetatable({}, { __call = function(_, given)
 	local o = read(given)
-	local find, warned = vsphere.finder(o, o), false
+	local find, warned, warned_of = vsphere.finder(o, o), false, {}
 	return function(ask)
 		ask = ask or {}
 		if not warned then warn_if_insecure(o) end
 		warned = true
 		local list
 		local result, message, code = find(ask.missing, ask.deadline)
-		if result then list, message, code = inventory(list_of(o, result, ask.part)) end
+		if result then warn_of_ties(result, warned_of) end
+		if result then list, message, code = inventory(list_of(o, result, ask)) end
 		return list, message and "vsphere: " .. message, code
 	end
 end })

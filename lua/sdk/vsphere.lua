@@ -42,7 +42,9 @@ local TEMPORARY = {
 ---@field uuid string
 ---@field power_state string?  poweredOn, poweredOff or suspended; nil if unreadable
 ---@field connection_state string?  connected, disconnected, inaccessible, invalid or orphaned; nil if unreadable
----@field addresses {private_v4: string?, private_v6: string?, hostname: string?}
+---@field addresses {private_v4: string?, private_v6: string?, hostname: string?}  the first listed of each kind
+---@field ranked_addresses table<string, string[]>?  all IP addresses of each kind, best first
+---@field tied_addresses string[]?  the best addresses, if there are several
 ---@field mismatch string?  why the selector does not match; such a VM is listed only if it may be this node or a member
 
 ---@class vsphere.Result

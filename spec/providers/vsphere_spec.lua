@@ -105,6 +105,28 @@ describe("vsphere", function()
 		assert.same({ false, "etcd-2 has no address yet from VMware Tools" }, { list.complete, list.why })
 	end)
 
+	it("takes the best address, and warns once if several are equally good", function()
+		local both = { "10.0.0.1", "10.9.0.1" }
+		local ask = seeing({ v = vm("a", { private_v4 = both[2] },
+			{ ranked_addresses = { private_v4 = both }, tied_addresses = both }) }, { "v" })
+		local lines = scratch.logged(function()
+			for _ = 1, 2 do
+				local instance = assert(ask {}).instances[1]
+				assert.same({ both[1], both }, { instance.addresses.private_v4, instance.other_addresses.private_v4 })
+			end
+		end)
+		assert.equal(1, #lines)
+		assert.matches("10.0.0.1, 10.9.0.1.*`network`", lines[1])
+	end)
+
+	it("offers a local address that VMware Tools omit, unless `network` excludes it", function()
+		for network, offered in pairs { [false] = true, ["10.0.0.0/8"] = true, ["10.9.0.0/16"] = false, storage = false } do
+			local ask = seeing({ v = vm("a", { private_v4 = "10.9.0.1" }) }, { "v" }, { network = network })
+			assert.same(offered and { private_v4 = { "10.9.0.1", "10.0.0.1" } } or nil,
+				assert(ask { address = "10.0.0.1" }).instances[1].other_addresses)
+		end
+	end)
+
 	it("warns once of a password that others could read", function()
 		local ask = seeing({ v = vm("a", {}) }, { "v" }, { insecure = true })
 		local lines = scratch.logged(function()

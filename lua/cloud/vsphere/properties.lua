@@ -13,7 +13,7 @@ local EXPIRED = "<[%w:]*fault%s[^<>]*type=[\"'][%w:]*NotAuthenticated[\"']"
 
 local NIC = {
 	network = true, macAddress = true, deviceConfigId = true, ipAddress = { true },
-	ipConfig = { ipAddress = { { ipAddress = true, state = true } } },
+	ipConfig = { ipAddress = { { ipAddress = true, prefixLength = true, state = true } } },
 }
 -- A property is a text, an option, or a list of options or of network interfaces.
 local VALUE = { true, key = true, value = true }

@@ -8,7 +8,7 @@ local function nic(more, ...)
 	return one
 end
 
-describe("machine.addresses", function()
+describe("the first listed address", function()
 	local guest = { ["guest.ipAddress"] = "172.17.0.1", ["guest.net"] = { GuestNicInfo = {
 		nic({ network = false, deviceConfigId = "-1" }, "172.18.0.1"), nic({ macAddress = "02:42:ac:11:00:02" }, "172.19.0.1"),
 		nic({}, "fe80::1", "169.254.3.4", "172.17.0.1", "127.0.0.1", "10.0.0.5", "10.0.0.6", "fd00::5"),
@@ -31,7 +31,7 @@ describe("machine.addresses", function()
 		{ { ["guest.ipAddress"] = "10.0.0.7" }, "storage", {} },
 		{ { ["guest.net"] = "" }, nil, {} }, { {}, nil, {} },
 	} do
-		it(("of %s"):format(case[2] or "any network"), function() assert.same(case[3], machine.addresses(case[1], case[2])) end)
+		it(("of %s"):format(case[2] or "any network"), function() assert.same(case[3], machine.describe("vm-1", case[1], case[2]).addresses) end)
 	end
 end)
 

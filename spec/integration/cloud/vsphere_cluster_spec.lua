@@ -14,7 +14,8 @@ local function vcenter(w)
 	local machines = {}
 	w:machine("etcd-4", { address = w:address "etcd-3" }) -- which it gets from the one that it replaces
 	for i = 1, 4 do
-		machines[i] = { name = "etcd-" .. i, addresses = { w:address("etcd-" .. i) }, extra = i < 4 and MARKS or nil }
+		machines[i] = { name = "etcd-" .. i, addresses = { w:address("etcd-" .. i), w:address("storage-" .. i) },
+			extra = i < 4 and MARKS or nil }
 	end
 	return vcsim.start { machines = machines }
 end

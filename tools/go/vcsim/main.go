@@ -77,10 +77,12 @@ func read(path string) (w world) {
 	return w
 }
 
+// One NIC for each address. vCenter lists them in any order, so the primary one comes last.
 func nics(addresses []string) (list []types.GuestNicInfo) {
-	for _, ip := range addresses {
+	for i := len(addresses) - 1; i >= 0; i-- {
+		ip := addresses[i]
 		list = append(list, types.GuestNicInfo{
-			Connected: true, IpAddress: []string{ip},
+			Connected: true, IpAddress: []string{ip}, DeviceConfigId: int32(4000 + i),
 			IpConfig: &types.NetIpConfigInfo{IpAddress: []types.NetIpConfigInfoIpAddress{
 				{IpAddress: ip, PrefixLength: 16, State: "preferred"},
 			}},
