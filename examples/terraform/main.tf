@@ -162,9 +162,8 @@ resource "aws_launch_template" "node" {
     arn = aws_iam_instance_profile.node.arn
   }
   metadata_options {
-    http_endpoint          = "enabled"
-    http_tokens            = "required"
-    instance_metadata_tags = "enabled"
+    http_endpoint = "enabled"
+    http_tokens   = "required"
   }
 }
 
