@@ -29,24 +29,56 @@ end
 -- Warnings of a whole answer that say that it is not whole.
 local PARTIAL = { PARTIAL_SUCCESS = true, UNREACHABLE = true }
 
--- The instances in an aggregated list, and the zone that did not answer, if any.
-local function instances(answer)
+-- Returns the zone or region in a resource path.
+local function location(path)
+	return path:match "%f[^/\0]zones/([^/]+)" or path:match "%f[^/\0]regions/([^/]+)"
+end
+
+local function contains(outer, inner)
+	return inner == outer or inner:sub(1, #outer + 1) == outer .. "-"
+end
+
+-- Whether a scope such as "zones/asia-east1-a" is known to hold no instance of the group.
+local function is_outside(scope, group)
+	local theirs, ours = location(scope), group and location(group)
+	return theirs and ours and not contains(ours, theirs) and not contains(theirs, ours)
+end
+
+-- Returns a message for each scope that is missing from an aggregated list.
+local function failed_scopes(answer)
+	local failed = {}
+	for scope, part in pairs(answer.items or {}) do
+		local warning = part.warning and part.warning.code
+		if warning and warning ~= "NO_RESULTS_ON_PAGE" then
+			failed[scope] = ("Compute Engine cannot list the instances in %s (%s)"):format(scope, warning)
+		end
+	end
+	for _, scope in ipairs(answer.unreachables or {}) do
+		failed[scope] = ("Compute Engine reports that %s is unreachable"):format(scope)
+	end
+	local warning = rest.get(answer, "warning.code")
+	if PARTIAL[warning] then
+		local message = ("Compute Engine returned a partial instance list (%s)"):format(warning)
+		for _, entry in ipairs(rest.get(answer, "warning.data") or {}) do
+			if entry.key == "scope" then failed[entry.value] = failed[entry.value] or message end
+		end
+		if not next(failed) then failed.global = message end -- any zone may be missing
+	end
+	return failed
+end
+
+-- Returns the instances in an aggregated list, and why it is incomplete.  With `group`, only its zones count.
+local function instances(answer, group)
 	if answer.kind ~= "compute#instanceAggregatedList" then return nil end
-	local list, doubt = {}, nil
-	local whole = type(answer.warning) == "table" and answer.warning.code
-	if PARTIAL[whole] then doubt = ("Compute Engine returned a partial instance list (%s)"):format(whole) end
+	local list, failed = {}, failed_scopes(answer)
 	for _, zone in ipairs(options.sorted(answer.items or {})) do
 		local part = answer.items[zone]
 		table.move(part.instances or {}, 1, #(part.instances or {}), #list + 1, list)
-		local warning = part.warning and part.warning.code
-		if warning and warning ~= "NO_RESULTS_ON_PAGE" then
-			doubt = ("Compute Engine cannot list the instances in %s (%s)"):format(zone, warning)
-		end
 	end
-	for _, zone in ipairs(answer.unreachables or {}) do
-		doubt = ("Compute Engine reports that %s is unreachable"):format(zone)
+	for _, scope in ipairs(options.sorted(failed)) do
+		if not is_outside(scope, group) then return list, failed[scope] end
 	end
-	return list, doubt
+	return list
 end
 
 -- Who this machine is, as the metadata say, unless a person has said all that is needed, or it is another cloud's.  The
@@ -73,7 +105,7 @@ local function cloud(o, what)
 	local token = o.token_file and rest.token { file = o.token_file } or rest.google_token(SCOPE)
 	return rest.configure(o, {
 		what = what, endpoint = "https://compute.googleapis.com", token = token, here = here_of(o, token),
-		path = "/compute/v1/projects/{project}/aggregated/instances", items = instances, next = "nextPageToken",
+		path = "/compute/v1/projects/{project}/aggregated/instances", next = "nextPageToken",
 		page = "pageToken", query = { maxResults = 500, returnPartialSuccess = true }, states = STATES, gone = "dead",
 		machine = {
 			id = "id", name = "name", state = "status", launched = "creationTimestamp", tags = "labels",
@@ -99,6 +131,7 @@ local function labels_of(given)
 		filter[i] = ('(labels.%s = "%s")'):format(name, labels[name])
 	end
 	local made = cloud(o, "gcp.labels")
+	made.items = function(answer) return instances(answer) end
 	made.select = { filter = table.concat(filter, " ") }
 	return provider.json(made)
 end
@@ -168,6 +201,7 @@ local function mig(given)
 	local made = cloud(o, "gcp.mig")
 	made.here, made.belongs, made.expected = group_of(o, made.here), belongs, expected
 	made.states, made.machine.state = nil, state
+	made.items = function(answer, here) return instances(answer, here.group) end
 	made.select = { filter = "name eq {base}-.*" }
 	made.desired = o.desired or function(also) return also.group.targetSize end
 	made.also = {

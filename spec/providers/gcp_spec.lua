@@ -151,6 +151,46 @@ served.describe("gcp", function(s)
 		end
 	end)
 
+	for scope, expected in pairs {
+		["zones/asia-east1-a"] = { zone = true, region = true },
+		["regions/asia-east1"] = { zone = true, region = true },
+		["zones/europe-west10-b"] = { zone = true, region = true },
+		["zones/europe-west1-d"] = { zone = true, region = false },
+		["zones/europe-west1-b"] = { zone = false, region = false },
+		["regions/europe-west1"] = { zone = false, region = false },
+		["projects/my-app1"] = { zone = false, region = false },
+		global = { zone = false, region = false },
+	} do
+		it("heeds the unreachable scope " .. scope .. " only if it can hold the group", function()
+			for kind, location in pairs { zone = "europe-west1-b", region = "europe-west1" } do
+				for _, outage in ipairs {
+					{ items = { [scope] = { warning = { code = "UNREACHABLE" } } } },
+					{ unreachables = { "zones/us-east1-b", scope }, warning = { code = "PARTIAL_SUCCESS" } },
+					{ warning = { code = "UNREACHABLE", data = { { key = "scope", value = scope } } } },
+				} do
+					local group = ("/compute/v1/projects/p/%ss/%s/instanceGroupManagers/etcd"):format(kind, location)
+					local others = MIG.others { machine(1) }
+					others[3].path, others[4].path = group .. "/listManagedInstances", group
+					outage.kind = "compute#instanceAggregatedList"
+					local last = { body = json.encode(outage) }
+					s.server:say({ path = MIG.list .. "?maxResults=500&pageToken", answers = { last } },
+						{ path = MIG.list .. "?filter", answers = { { body = MIG.page { machine(1) } } } },
+						{ path = MIG.list, answers = { { body = MIG.page({ machine(1) }, 2) } } }, table.unpack(others))
+					local list = assert(look("mig", { name = "etcd", [kind] = location }, nil, { { name = "etcd-a009" } }))
+					assert.same({ expected[kind], { expected[kind] and "etcd-a009" or nil } }, { list.complete, list.forgotten })
+				end
+			end
+		end)
+	end
+
+	it("heeds a partial list that names no zone, for a group too", function()
+		local body = assert(json.decode(MIG.page { machine(1) }))
+		body.warning = { code = "PARTIAL_SUCCESS" }
+		say({ machine(1) }, { machine(1) }, nil, { body = json.encode(body) })
+		local list = assert(look("mig", {}, nil, { { name = "etcd-a009" } }))
+		assert.same({ false, {} }, { list.complete, list.forgotten })
+	end)
+
 	it("takes another token from the metadata where one has ended, once", function()
 		say({ machine(1) }, { machine(1) }, nil, { status = 401, body = '{"error":{"message":"Invalid Credentials"}}' })
 		assert(look("labels", { role = "etcd" }))
