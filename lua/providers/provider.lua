@@ -103,47 +103,75 @@ local function next_of(q, answer)
 	local following
 	if type(q.next) == "function" then
 		following = q.next(answer)
-	elseif q.next then
+	else
 		following = rest.get(answer, q.next)
 	end
 	return following and tostring(following)
 end
 
--- Returns the items of all pages.  What `items` reports about a page is stored in `listing`.
+local function request_name(call, q)
+	return ("%s %s"):format(call.o.what, rest.url("", { path = q.path }, { values = call.here }))
+end
+
+local function mark_truncated(call, q, listing, why)
+	listing.incomplete = listing.incomplete or ("%s may have further pages, but %s"):format(request_name(call, q), why)
+end
+
+-- Returns the items of all pages.  Why some may be missing is stored in `listing`.
 local function read(call, q, query, listing)
+	local visited
 	return rest.pages(call.o.what, function(next_page)
 		local url = rest.url(call.o.endpoint, q, { values = call.here, query = query, next = next_page })
 		local body, response, code = ask(call, url, q)
 		if not body then return nil, response, code end
 		local items, incomplete, inconclusive = items_of(q, body, call.here, response.headers)
 		if not items then
-			local path = rest.url("", { path = q.path }, { values = call.here })
 			local field = type(q.items) == "string" and (" in its JSON field `%s`"):format(q.items) or ""
-			return nil, ("%s %s: the response has no instance list%s; check the provider option `endpoint` "
-				.. "(in a custom provider, also `path` and `items`)"):format(call.o.what, path, field), "parse"
+			return nil, ("%s: the response has no instance list%s; check the provider option `endpoint` "
+				.. "(in a custom provider, also `path` and `items`)"):format(request_name(call, q), field), "parse"
 		end
 		listing.incomplete, listing.inconclusive = listing.incomplete or incomplete, listing.inconclusive or inconclusive
-		return items, next_of(q, body)
+		if q.next then return items, next_of(q, body) end
+
+		if not next_page then visited = {} end -- rest.pages may start again
+		visited[url] = true
+		local link, why = rest.next_link(url, response.headers)
+		if visited[link] then link, why = nil, "the Link header points to a page that was already read" end
+		if why then mark_truncated(call, q, listing, why .. "; check the provider option `endpoint` and any proxy") end
+		return items, link
 	end)
+end
+
+-- Returns the response to a request without `items`.  If that turns out to be a page of an array, returns all pages.
+local function read_document(call, q, listing)
+	local url = rest.url(call.o.endpoint, q, { values = call.here })
+	local body, response, code = ask(call, url, q)
+	if not body then return nil, response, code end
+	local link, why = rest.next_link(url, response.headers)
+	if not q.next and (link or why) then
+		if items_of(q, body) then return read(call, q, nil, listing) end
+		mark_truncated(call, q, listing, why or "the request has no `items`; set it to the JSON path of the list")
+	end
+	return body, response
 end
 
 -- (waits) The answer to a further question: without `items` it is the answer itself; false where it is optional, and we
 -- may not know it.
-local function learn(call, q)
+local function learn(call, q, listing)
 	local answer, why, code
 	if q.items then
-		answer, why, code = read(call, q, nil, {})
+		answer, why, code = read(call, q, nil, listing)
 	else
-		answer, why, code = ask(call, rest.url(call.o.endpoint, q, { values = call.here }), q)
+		answer, why, code = read_document(call, q, listing)
 	end
 	if not answer and q.optional and (code == "denied" or code == "missing") then return false end
 	return answer, why, code
 end
 
 -- (waits) The answers to the further questions, by name.
-local function further(call)
+local function further(call, listing)
 	local names, also = options.sorted(call.o.also or {}), {}
-	local answers, why, code = task.map(names, function(name) return learn(call, call.o.also[name]) end)
+	local answers, why, code = task.map(names, function(name) return learn(call, call.o.also[name], listing) end)
 	if not answers then return nil, why, code end
 	for i, name in ipairs(names) do also[name] = answers[i] end
 	return also
@@ -177,7 +205,7 @@ local function look(call)
 	local results, message, code = task.all(
 		function() return myself(call) end,
 		function() return read(call, o, o.select, listing) end,
-		function() return further(call) end,
+		function() return further(call, listing) end,
 		function()
 			if o.always_search or o.select and o.gone == "dead" and call.missing[1] then return search(call, listing) end
 			return false
@@ -185,7 +213,8 @@ local function look(call)
 	if not results then return nil, message, code end
 	listing.self, listing.selected, listing.also = results[1] or nil, results[2], results[3]
 	listing.all = results[4] or nil
-	local incomplete = o.details and o.details(listing.selected, listing.also, function(q) return learn(call, q) end)
+	local function fetch(q) return learn(call, q, listing) end
+	local incomplete = o.details and o.details(listing.selected, listing.also, fetch)
 	listing.incomplete = listing.incomplete or incomplete
 	if o.select and not listing.all and rest.needs_search(o, listing) then
 		listing.all, message, code = search(call, listing)

@@ -8,6 +8,7 @@ local entra = lazy "cloud.rest.entra"
 local exchange = require "cloud.rest.exchange"
 local google = lazy "cloud.rest.google"
 local keystone = lazy "cloud.rest.keystone"
+local link = lazy "cloud.rest.link"
 local net = require "core.net"
 local options = require "cloud.rest.options"
 local pagination = require "util.pagination"
@@ -59,6 +60,15 @@ function rest.request(request) return exchange.ask(request) end
 ---@param fetch fun(page_token: string?): table[]?, string?, Code?  returns one page's items and the next page token
 ---@return table[]?, string?, Code?
 function rest.pages(what, fetch) return pagination.read(what, fetch) end
+
+---Returns the URL that a response's `Link: rel="next"` names, or nil on the last page.  Fails if the header is
+---malformed or points to another origin.
+---@param request_url string
+---@param headers table<string, string>  of the response
+---@return string?, string?, Code?
+function rest.next_link(request_url, headers)
+	if headers.link then return link.next(request_url, headers.link) end
+end
 
 ---Reads a string from an instance metadata service: the whole body, or `field` of a JSON body.
 ---@param what string

@@ -131,6 +131,31 @@ busted.describe("a cloud's API", function()
 		end)
 	end
 
+	world.it("keeps a stopped member that a Link header puts on page two, until it is deleted", function(w)
+		local server <close> = fake.start(w.root)
+		local function host(name, state) return { name = name, ip = w:address(name), state = state } end
+		local function serve(second_page)
+			server:say({ path = "/hosts?page=2", answers = { { body = json.encode(json.list(second_page)) } } },
+				{ path = "/hosts", answers = { { body = json.encode { host("a", "live"), host("b", "live") },
+					headers = { Link = '</hosts?page=2>; rel="next"' } } } })
+		end
+		w:founded "a b c"
+		w:kill "c"
+		w.policy.discover = ([[provider.json { path = "/hosts", gone = "dead", self = "a", desired = 3,
+			machine = { id = "name", private_v4 = "ip", state = "state" }, ]] .. QUICK .. " }"):format(server.url)
+		serve { host("c", "unknown") }
+		assert.equal(0, w:beside("a", "evict"):exit())
+		assert.equal(3, #w:members("a").all)
+		local recorded = w:beside("a", "status", { "--record", w.root .. "/recording" })
+		local status = recorded:exit()
+
+		serve {}
+		local replayed = assert(proc.run { world.binary, "status", "--replay", w.root .. "/recording", timeout = 60 })
+		assert.same({ status, recorded:stdout() }, { replayed.status, replayed.stdout })
+		assert.equal(0, w:beside("a", "evict"):exit())
+		w:converge "a b"
+	end)
+
 	world.it("founds and replaces through gcp.mig", function(w)
 		local server <close> = fake.start(w.root)
 		instance_group(w, server)

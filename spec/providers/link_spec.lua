@@ -1,0 +1,83 @@
+-- provider.json and APIs that paginate with the Link header.
+-- SPDX-License-Identifier: MIT
+local http_mock = require "testing.http_mock"
+local provider = require "providers.provider"
+
+local API = "https://cmdb.example"
+local A, B = '[{"name":"a","ip":"10.99.0.1"}]', '[{"name":"b","ip":"10.99.0.2"}]'
+
+local function page(body, target)
+	return { body = body, headers = { Link = ("<%s>; rel=next"):format(target) } }
+end
+
+-- Returns the inventory and the requests. The mock raises for a URL that is not in `pages`.
+local function discover(pages, definition)
+	local responses, o = {}, definition or {}
+	for path, response in pairs(pages) do responses["GET " .. API .. path] = response end
+	local mock = http_mock.start(responses)
+	o.endpoint, o.path, o.machine, o.gone, o.self = API, "/hosts", { id = "name", private_v4 = "ip" }, "dead", "a"
+	o.token = function() return { text = "link-token", where = "the spec" } end
+	local list, message = provider.json(o) { missing = { { name = "b" }, { name = "c" } } }
+	return assert(list, message), mock.calls
+end
+
+describe("provider.json with a Link header", function()
+	after_each(http_mock.stop)
+
+	it("reads every page, past an empty one and from any header line", function()
+		local list, calls = discover {
+			["/hosts"] = { body = A, headers = { LINK = "</hosts>; rel=first", Link = "<?page=2>; rel=next" } },
+			["/hosts?page=2"] = page("[]", API .. "/more/3"), ["/more/3"] = page("[]", "4"), ["/more/4"] = B,
+		}
+		assert.same({ true, 2, { "c" } }, { list.complete, #list.instances, list.forgotten })
+		assert.equal("Bearer link-token", calls[4].headers.Authorization)
+	end)
+
+	for reason, target in pairs {
+		["another origin"] = "https://other.example/hosts", ["malformed"] = "a> <b", ["already read"] = "/hosts",
+	} do
+		it("reports an incomplete list and no deletion: " .. reason, function()
+			local list, calls = discover { ["/hosts"] = page(A, "?page=2"), ["/hosts?page=2"] = page("[]", target) }
+			assert.same({ false, {}, 2 }, { list.complete, list.forgotten, #calls })
+			assert.matches(reason, list.why)
+		end)
+
+		it("does the same for an `also` list: " .. reason, function()
+			local list = discover({ ["/hosts"] = A, ["/disks"] = page("[]", (target:gsub("hosts", "disks"))) },
+				{ also = { disks = { path = "/disks", items = "" } } })
+			assert.same({ false, {} }, { list.complete, list.forgotten })
+			assert.matches("/disks.*" .. reason, list.why)
+		end)
+	end
+
+	it("reads every page of an `also` list, with or without `items`", function()
+		for _, request in ipairs { { path = "/disks", items = "" }, { path = "/disks" } } do
+			local list = discover({ ["/hosts"] = A, ["/disks"] = page("[1]", "?page=2"), ["/disks?page=2"] = "[2,3]" },
+				{ also = { disks = request }, desired = function(also) return #also.disks end })
+			assert.same({ true, 3 }, { list.complete, list.desired })
+		end
+	end)
+
+	it("asks for `items` if an `also` object has further pages", function()
+		local list = discover({ ["/hosts"] = A, ["/disks"] = page('{"disks":[1]}', "?page=2") },
+			{ also = { disks = { path = "/disks" } } })
+		assert.is_false(list.complete)
+		assert.matches("`items`", list.why)
+	end)
+
+	it("starts again after an expired cursor, which is no loop", function()
+		local list = discover { ["/hosts"] = page(A, "?page=2"), ["/hosts?page=2"] = { { status = 410 }, B } }
+		assert.same({ true, 2 }, { list.complete, #list.instances })
+	end)
+
+	it("fails if a later page does", function()
+		assert.error_matches(function()
+			discover { ["/hosts"] = page(A, "?page=2"), ["/hosts?page=2"] = { status = 404 } }
+		end, "status 404")
+	end)
+
+	it("ignores the header if the definition has `next`", function()
+		local list, calls = discover({ ["/hosts"] = page(A, "?page=2") }, { next = "next" })
+		assert.same({ true, 1 }, { list.complete, #calls })
+	end)
+end)
