@@ -1,6 +1,8 @@
 -- instances.lua - asks EC2 for machines (DescribeInstances), and reads what the answer says of each.
 -- SPDX-License-Identifier: MIT
 local date = require "util.date"
+local log = require "core.log"
+local once = require "util.once"
 local pages = require "util.pagination"
 local request = require "cloud.aws.api.request"
 local tables = require "util.tables"
@@ -9,6 +11,8 @@ local instances = {}
 
 local PAGE = 1000 -- machines, the most that EC2 takes
 
+local is_news = once.new()
+
 local SHAPE = { DescribeInstancesResponse = {
 	nextToken = true,
 	reservationSet = { item = { { instancesSet = { item = { {
@@ -16,7 +20,7 @@ local SHAPE = { DescribeInstancesResponse = {
 		privateIpAddress = true, privateDnsName = true, dnsName = true, ipAddress = true, ipv6Address = true,
 		placement = { availabilityZone = true },
 		networkInterfaceSet = { item = { {
-			attachment = { deviceIndex = true }, privateIpAddress = true,
+			attachment = { deviceIndex = true, networkCardIndex = true }, privateIpAddress = true,
 			ipv6AddressesSet = { item = { { ipv6Address = true, isPrimaryIpv6 = true } } },
 		} } },
 		tagSet = { item = { { key = true, value = true } } },
@@ -74,29 +78,48 @@ local function items(set)
 	return set and set.item or {}
 end
 
--- The interface that a machine was launched with; later ones have addresses as well.
-local function first_interface(machine)
-	local all = items(machine.networkInterfaceSet)
+-- Returns the interfaces with device index 0, of which each network card may have one.  The primary one comes first.
+local function first_interfaces(machine)
+	local all, list = items(machine.networkInterfaceSet), {}
 	for _, interface in ipairs(all) do
-		if interface.attachment and interface.attachment.deviceIndex == "0" then return interface end
+		local attachment = interface.attachment or {}
+		if attachment.deviceIndex == "0" then
+			table.insert(list, (attachment.networkCardIndex or "0") == "0" and 1 or #list + 1, interface)
+		end
 	end
-	return all[1] or {}
+	return list[1] and list or { all[1] or {} }
 end
 
-local function first_v6(interface)
-	local all = items(interface.ipv6AddressesSet)
-	local address = tables.find(all, "isPrimaryIpv6", "true") or all[1]
-	return address and some(address.ipv6Address)
+-- Returns the interfaces' IPv6 addresses, sorted because EC2 defines no order.
+local function all_v6(interfaces)
+	local list = {}
+	for _, interface in ipairs(interfaces) do
+		for _, entry in ipairs(items(interface.ipv6AddressesSet)) do list[#list + 1] = some(entry.ipv6Address) end
+	end
+	table.sort(list)
+	return list
+end
+
+local function own_v6(machine, interface)
+	local primary = tables.find(items(interface.ipv6AddressesSet), "isPrimaryIpv6", "true")
+	local marked = primary and some(primary.ipv6Address) or some(machine.ipv6Address)
+	if marked then return marked end
+	local all = all_v6 { interface }
+	if all[2] and is_news("IPv6", true) then
+		log.warn(("EC2 instance %s has several IPv6 addresses, so the choice of %s is a guess; if etcd uses IPv6, "
+			.. "enable a primary IPv6 address on the network interface"):format(machine.instanceId, all[1]))
+	end
+	return all[1]
 end
 
 -- Between regions that reach each other by public addresses alone, the same private address may be that of two
 -- machines, so it is left out where it is not reached.
 local function addresses(machine, region, near)
-	local interface = first_interface(machine)
+	local interface = first_interfaces(machine)[1]
 	local private = some(machine.privateIpAddress) or some(interface.privateIpAddress)
 	return {
 		private_v4 = (not near or near == region) and private or nil,
-		private_v6 = some(machine.ipv6Address) or first_v6(interface),
+		private_v6 = own_v6(machine, interface),
 		public_v4 = some(machine.ipAddress),
 		hostname = some(machine[near and "dnsName" or "privateDnsName"]),
 	}
@@ -118,8 +141,10 @@ function instances.of(machine, region, near)
 	for _, tag in ipairs(items(machine.tagSet)) do
 		tags[tag.key or ""] = tag.value or ""
 	end
+	local v6 = all_v6(first_interfaces(machine))
 	return {
 		id = machine.instanceId, name = machine.instanceId, addresses = addresses(machine, region, near),
+		other_addresses = v6[2] and { private_v6 = v6 },
 		zone = machine.placement and machine.placement.availabilityZone, region = region,
 		launched = date.parse(machine.launchTime or "") or 0, since = since(machine.reason), tags = tags,
 		state = machine.instanceState and machine.instanceState.name,
