@@ -64,23 +64,37 @@ local function interface_owner(interface)
 	return type(machine) == "table" and machine.id
 end
 
+local function is_primary(entry)
+	return rest.get(entry, "properties.primary") == true
+end
+
 local function primary_first(list)
 	local sorted = {}
-	for _, entry in ipairs(list or {}) do
-		table.insert(sorted, rest.get(entry, "properties.primary") == true and 1 or #sorted + 1, entry)
-	end
+	for _, entry in ipairs(list or {}) do table.insert(sorted, is_primary(entry) and 1 or #sorted + 1, entry) end
 	return sorted
 end
 
--- Returns a function that finds a VM's address of this IP version, preferring the primary NIC and IP configuration.
+-- Returns a NIC's own address of this IP version, and whether one is configured.  Further ones may belong to pods.
+local function nic_address(nic, version)
+	for _, configuration in ipairs(primary_first(rest.get(nic, "properties.ipConfigurations"))) do
+		local ip = configuration.properties or {}
+		if (ip.privateIPAddressVersion or "IPv4") == version then return rest.text(ip.privateIPAddress), true end
+	end
+end
+
+-- Returns a function that lists a VM's addresses of this IP version, the primary NIC's first.  The others are sorted,
+-- because Azure lists NICs in no defined order.
 local function address(version)
 	return function(item, also)
-		for _, nic in ipairs(primary_first(by_machine(also, "interfaces", interface_owner)[item.id:lower()])) do
-			for _, configuration in ipairs(primary_first(rest.get(nic, "properties.ipConfigurations"))) do
-				local ip = configuration.properties or {}
-				if (ip.privateIPAddressVersion or "IPv4") == version then return ip.privateIPAddress end
-			end
+		local primary, others = nil, {}
+		for _, nic in ipairs(by_machine(also, "interfaces", interface_owner)[item.id:lower()] or {}) do
+			local ip, configured = nic_address(nic, version)
+			if is_primary(nic) and configured and not ip then return nil end -- not assigned yet
+			if is_primary(nic) then primary = ip else others[#others + 1] = ip end
 		end
+		table.sort(others)
+		if primary then return { primary, table.unpack(others) } end
+		return others, ("give the primary NIC an %s address"):format(version)
 	end
 end
 

@@ -11,6 +11,18 @@ local rest = require "sdk.rest"
 -- droplet that is off or archived still has its disk.
 local STATES = { new = "booting", active = "live" }
 
+-- Returns a function that lists the public addresses at `path`.  As in DigitalOcean's own client, the first counts as
+-- the droplet's; a second is a reserved IP.
+local function public(path)
+	return function(droplet)
+		local list = {}
+		for _, network in ipairs(rest.get(droplet, path) or {}) do
+			if network.type == "public" then list[#list + 1] = network.ip_address end
+		end
+		return list
+	end
+end
+
 local function tag(given)
 	local o = rest.options("digitalocean.tag", type(given) == "string" and { given } or given, { options.text })
 	if not o[1] then error('digitalocean.tag: a tag name is required, as in digitalocean.tag "etcd"', 2) end
@@ -26,8 +38,8 @@ local function tag(given)
 		self = { url = "http://169.254.169.254/metadata/v1/id" },
 		machine = {
 			id = "id", name = "name", state = "status", zone = "region.slug", region = "region.slug",
-			private_v4 = "networks.v4[type=private].ip_address", public_v4 = "networks.v4[type=public].ip_address",
-			public_v6 = "networks.v6[type=public].ip_address", launched = "created_at", tags = "tags",
+			private_v4 = "networks.v4[type=private].ip_address", public_v4 = public "networks.v4",
+			public_v6 = public "networks.v6", launched = "created_at", tags = "tags",
 		},
 	}))
 end

@@ -101,6 +101,18 @@ local function here_of(o, token)
 	end
 end
 
+-- Returns a function that lists the address at `path` of each interface, if the primary one has it.  That comes first.
+local function addresses(path)
+	return function(item)
+		local primary = rest.get(item, "networkInterfaces[name=nic0]") or rest.get(item, "networkInterfaces.1")
+		local list = { rest.text(rest.get(primary, path)) }
+		for _, nic in ipairs(list[1] and item.networkInterfaces or {}) do
+			if nic ~= primary then list[#list + 1] = rest.get(nic, path) end
+		end
+		return list
+	end
+end
+
 local function cloud(o, what)
 	local token = o.token_file and rest.token { file = o.token_file } or rest.google_token(SCOPE)
 	return rest.configure(o, {
@@ -109,9 +121,8 @@ local function cloud(o, what)
 		page = "pageToken", query = { maxResults = 500, returnPartialSuccess = true }, states = STATES, gone = "dead",
 		machine = {
 			id = "id", name = "name", state = "status", launched = "creationTimestamp", tags = "labels",
-			private_v4 = "networkInterfaces.1.networkIP", private_v6 = "networkInterfaces.1.ipv6Address",
-			public_v4 = "networkInterfaces.1.accessConfigs.1.natIP",
-			public_v6 = "networkInterfaces.1.ipv6AccessConfigs.1.externalIpv6",
+			private_v4 = addresses "networkIP", private_v6 = addresses "ipv6Address",
+			public_v4 = addresses "accessConfigs.1.natIP", public_v6 = addresses "ipv6AccessConfigs.1.externalIpv6",
 			zone = function(item) return tail(item.zone) end,
 			region = function(item) return (tail(item.zone) or ""):match "^(.+)%-%l$" end,
 		},

@@ -19,6 +19,13 @@ local function public_v6(server)
 	return first and first .. "1" or nil
 end
 
+-- Returns the server's address in each private network, without alias IPs.  Hetzner marks no network as primary.
+local function private_v4(server)
+	local list = {}
+	for _, network in ipairs(rest.get(server, "private_net") or {}) do list[#list + 1] = network.ip end
+	return list, "a CIDR in `etcd.address` overrides it"
+end
+
 -- Before July 2026 the location was nested in `datacenter`.
 local function location(server)
 	return rest.get(server, "location.name") or rest.get(server, "datacenter.location.name")
@@ -51,7 +58,7 @@ local function labels_of(given)
 		self = { url = "http://169.254.169.254/hetzner/v1/metadata/instance-id" },
 		machine = {
 			id = "id", name = "name", state = "status", zone = zone, region = location,
-			private_v4 = "private_net.1.ip", public_v4 = "public_net.ipv4.ip", public_v6 = public_v6,
+			private_v4 = private_v4, public_v4 = "public_net.ipv4.ip", public_v6 = public_v6,
 			launched = "created", tags = "labels",
 		},
 	}))

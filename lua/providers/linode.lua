@@ -15,13 +15,15 @@ local STATES = {
 	booting = "booting", rebuilding = "booting", restoring = "booting", deleting = "leaving",
 }
 
--- The first private address, or the first public one: both are in one list.
+-- Returns a function that lists the private or the public addresses.  Linode has both in one list, with no primary.
 local function address(private)
 	return function(linode)
+		local list = {}
 		for _, one in ipairs(linode.ipv4) do
 			local inside = net.inside(one, "192.168.0.0/16") or net.inside(one, "10.0.0.0/8")
-			if inside == private then return one end
+			if inside == private then table.insert(list, one) end
 		end
+		return list, "a CIDR in `etcd.address` overrides it"
 	end
 end
 

@@ -36,14 +36,19 @@ local function servers(body)
 		rest.get(body, NEXT_PAGE) and "Nova's paginated list may omit unreachable servers"
 end
 
--- The first address of this kind in the network, or in any.
+-- Returns a function that lists the addresses of this kind in the network, or in all by name.  Nova marks no primary.
 local function address(network, version, kind)
 	return function(server)
+		local list, first_network, advice = {}, nil, "a CIDR in `etcd.address` overrides it"
 		for _, name in ipairs(options.sorted(type(server.addresses) == "table" and server.addresses or {})) do
 			for _, one in ipairs((not network or name == network) and server.addresses[name] or {}) do
-				if one.version == version and (one["OS-EXT-IPS:type"] or "fixed") == kind then return one.addr end
+				if one.version == version and (one["OS-EXT-IPS:type"] or "fixed") == kind then
+					list[#list + 1], first_network = one.addr, first_network or name
+					if kind == "fixed" and name ~= first_network then advice = "set the provider option `network`" end
+				end
 			end
 		end
+		return list, advice
 	end
 end
 

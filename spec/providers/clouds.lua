@@ -9,6 +9,9 @@
 --	step     bytes between two cuts of an answer, where it takes many questions to get there
 --	page     function(machines, following): the answer with these machines, { id, name, address, word, role } each;
 --	         `following` is the number of the next page
+--	         a machine may have a `second` private address; with `reversed`, its NICs and addresses are listed backwards
+--	several  which private address is chosen: the "primary", the "first" listed, or by "network" name; nil: there is one
+--	empty    function(path): an empty first page, if this rule of `others` is for a list that has pages
 --	words    state by word
 --	others   function(machines): rules for what else is asked, as spec/cloud/aws/fake.py takes them
 --	environment  function(host): further variables; host is the server's, with its port
@@ -32,17 +35,28 @@ local function each(machines, f)
 	return list
 end
 
+-- Returns the entries that are not nil, backwards if the machine is `reversed`.
+local function ordered(one, ...)
+	local list = json.list {}
+	for i = 1, select("#", ...) do
+		local entry = select(i, ...)
+		if entry then table.insert(list, one.reversed and 1 or #list + 1, entry) end
+	end
+	return list
+end
+
 clouds["hetzner.labels"] = {
 	make = function(o)
 		o.role = "etcd"
 		return require "providers.hetzner".labels(o)
 	end,
-	token = "HCLOUD_TOKEN", place = "nbg1/nbg1", dated = true, list = "/v1/servers", proves = true,
+	token = "HCLOUD_TOKEN", place = "nbg1/nbg1", dated = true, list = "/v1/servers", proves = true, several = "first",
 	page = function(machines, following)
 		return json.encode { meta = { pagination = { next_page = following or json.null } },
 			servers = each(machines, function(one)
 				return { id = math.tointeger(one.id), name = one.name, status = one.word or "running", labels = { role = "etcd" },
-					private_net = json.list { one.address and { ip = one.address } }, public_net = { ipv4 = json.null },
+					private_net = ordered(one, one.address and { network = 7, ip = one.address, alias_ips = { "10.97.0.1" } },
+						one.second and { network = 8, ip = one.second }), public_net = { ipv4 = json.null },
 					location = { name = "nbg1", network_zone = "eu-central" }, created = "2026-03-01T12:00:00+00:00" }
 			end) }
 	end,
@@ -62,8 +76,8 @@ clouds["digitalocean.tag"] = {
 			droplets = each(machines, function(one)
 				return { id = math.tointeger(one.id), name = one.name, status = one.word or "active", tags = json.list { one.role or "etcd" },
 					created_at = "2026-03-01T12:00:00Z", region = { slug = "ams3" },
-					networks = { v6 = json.list {}, v4 = json.list(one.address and { { type = "public", ip_address = "192.0.2." .. one.id },
-						{ type = "private", ip_address = one.address } } or {}) } }
+					networks = { v6 = json.list {}, v4 = ordered(one, one.address and { type = "public", ip_address = "192.0.2." .. one.id },
+						one.address and { type = "private", ip_address = one.address }) } }
 			end) }
 	end,
 	words = { new = "booting", active = "live", off = "unknown", archive = "unknown" },
@@ -75,10 +89,11 @@ clouds["linode.tag"] = {
 		return require "providers.linode".tag(o)
 	end,
 	token = "LINODE_TOKEN", place = "eu-central/eu-central", chooses = true, public = true, list = "/v4/linode/instances", proves = true,
+	several = "first",
 	page = function(machines, following)
 		return json.encode { page = following and following - 1 or 9, pages = following or 9, data = each(machines, function(one)
 			return { id = math.tointeger(one.id), label = one.name, status = one.word or "running", tags = json.list { "x", one.role or "etcd" },
-				region = "eu-central", ipv4 = json.list(one.address and { "192.0.2." .. one.id, one.address } or {}) }
+				region = "eu-central", ipv4 = ordered(one, one.address and "192.0.2." .. one.id, one.address, one.second) }
 		end) }
 	end,
 	words = { running = "live", rebooting = "live", migrating = "live", cloning = "live", provisioning = "booting",
@@ -90,10 +105,11 @@ local function google_page(machines, following)
 	local instances = each(machines, function(one)
 		return { id = one.id, name = one.name, status = one.word or "RUNNING", labels = { role = "etcd" },
 			creationTimestamp = "2026-03-01T04:00:00.000-08:00", zone = "https://x/projects/p/zones/europe-west1-b",
-			networkInterfaces = json.list { one.address and { networkIP = one.address } } }
+			networkInterfaces = ordered(one, one.address and { name = "nic0", networkIP = one.address },
+				one.second and { name = "nic1", networkIP = one.second }) }
 	end)
 	return json.encode { kind = "compute#instanceAggregatedList", nextPageToken = following and "p" .. following,
-		items = { ["zones/europe-west1-b"] = { instances = instances },
+		items = { ["zones/europe-west1-b"] = instances[1] and { instances = instances } or { warning = { code = "NO_RESULTS_ON_PAGE" } },
 			["zones/europe-west1-c"] = { warning = { code = "NO_RESULTS_ON_PAGE" } } } }
 end
 
@@ -119,7 +135,8 @@ end
 local function google(make)
 	return {
 		make = make, list = "/compute/v1/projects/p/aggregated/instances", dated = true, page = google_page, others = google_others, proves = true,
-		place = "europe-west1/europe-west1-b",
+		place = "europe-west1/europe-west1-b", several = "primary",
+		empty = function(path) return path:find "listManagedInstances" and { nextPageToken = "more" } end,
 		environment = function(host) return { GCE_METADATA_HOST = host } end,
 		words = { PROVISIONING = "booting", STAGING = "booting", RUNNING = "live", PENDING_STOP = "unknown", STOPPING = "unknown",
 			STOPPED = "unknown", TERMINATED = "unknown", SUSPENDING = "unknown", SUSPENDED = "unknown", REPAIRING = "unknown",
@@ -145,10 +162,17 @@ local function property(name, value)
 	return value and ("<propSet><name>%s</name><val>%s</val></propSet>"):format(name, value) or ""
 end
 
+local function guest_nics(one)
+	local nic = "<GuestNicInfo><network>%s</network><ipAddress>%s</ipAddress><connected>true</connected>"
+		.. "<deviceConfigId>%d</deviceConfigId></GuestNicInfo>"
+	return one.second and table.concat(ordered(one, nic:format("VM Network", one.address, 4000), nic:format("Storage", one.second, 4001)))
+end
+
 local function objects(machines)
 	local parts = {}
 	for i, one in ipairs(machines) do
 		parts[i] = "<objects><obj>vm-" .. one.id .. "</obj>" .. property("name", one.name) .. property("config.uuid", one.id)
+			.. property("guest.net", guest_nics(one))
 			.. property("guest.ipAddress", one.address) .. property("runtime.powerState", one.word or "poweredOn")
 			.. property("config.extraConfig[&quot;tags_role&quot;]", "<key>tags_role</key><value>etcd</value>") .. "</objects>"
 	end
@@ -188,15 +212,23 @@ local DOING = { creating = "Creating", deleting = "Deleting" }
 
 local function azure_view(one)
 	local power = one.word == "deleting" and "running" or one.word or "running"
-	return { statuses = json.list { { code = "ProvisioningState/x" }, power ~= "creating" and { code = "PowerState/" .. power } or nil } }
+	return { statuses = ordered(one, { code = "ProvisioningState/x" }, power ~= "creating" and { code = "PowerState/" .. power }) }
+end
+
+local function azure_nic(one, address)
+	local own = address and { properties = { privateIPAddress = address, primary = true } }
+	local pod = address and { properties = { privateIPAddress = "10.97.0." .. one.id, primary = false } }
+	return { properties = { primary = address == one.address, ipConfigurations = ordered(one, own, pod),
+		virtualMachine = { id = "/VM/" .. one.name:upper() } } }
 end
 
 local function azure_others(machines)
-	local interfaces = each(machines, function(one)
-		local ip = one.address and { properties = { privateIPAddress = one.address, primary = true } }
-		return { properties = { primary = true, ipConfigurations = json.list { ip or nil },
-			virtualMachine = { id = "/VM/" .. one.name:upper() } } }
-	end)
+	local interfaces = json.list {}
+	for _, one in ipairs(machines) do
+		for _, nic in ipairs(ordered(one, azure_nic(one, one.address), one.second and azure_nic(one, one.second))) do
+			table.insert(interfaces, nic)
+		end
+	end
 	local views = each(machines, function(one)
 		return { id = "/vm/" .. one.name, properties = { instanceView = azure_view(one) } }
 	end)
@@ -226,7 +258,11 @@ end
 local function azure(list, make)
 	return {
 		make = make, list = list, page = function(...) return azure_page(list, ...) end, others = azure_others, proves = true,
-		place = "westeurope/2", dated = true,
+		place = "westeurope/2", dated = true, several = "primary",
+		empty = function(path)
+			local more = path:find "networkInterfaces" and "?next=2" or path:find "statusOnly" and "=true&next=2"
+			return more and { value = json.list {}, nextLink = "https://management.azure.com" .. path .. more }
+		end,
 		lists = function(_, path) return not path:find "statusOnly" end,
 		environment = function(host) return { AZURE_POD_IDENTITY_AUTHORITY_HOST = "http://" .. host } end,
 		words = { running = "live", starting = "booting", creating = "booting", stopping = "unknown", stopped = "unknown", deallocating = "unknown",
@@ -245,6 +281,7 @@ clouds["azure.tags"].chooses = true
 local function openstack(make)
 	return {
 		make = make, list = "/compute/servers/detail", place = "/nova", chooses = true, login = "/identity/v3/auth/tokens", dated = true, public = true, proves = true,
+		several = "network",
 		environment = function(host)
 			return { OS_AUTH_URL = "http://" .. host .. "/identity/v3", OS_USERNAME = "u", OS_PASSWORD = "p", OS_PROJECT_NAME = "etcd" }
 		end,
@@ -260,8 +297,9 @@ local function openstack(make)
 				servers = each(machines, function(one)
 					return { id = one.id, name = one.name, status = one.word or "ACTIVE", created = "2026-03-01T12:00:00Z",
 						metadata = { role = one.role or "etcd" }, tags = json.list { one.role or "etcd" }, ["OS-EXT-AZ:availability_zone"] = "nova",
-						addresses = one.address and { net = json.list { { addr = "192.0.2." .. one.id, version = 4, ["OS-EXT-IPS:type"] = "floating" },
-							{ addr = one.address, version = 4, ["OS-EXT-IPS:type"] = "fixed" } } } or {} }
+						addresses = one.address and { net = ordered(one, { addr = "192.0.2." .. one.id, version = 4, ["OS-EXT-IPS:type"] = "floating" },
+							{ addr = one.address, version = 4, ["OS-EXT-IPS:type"] = "fixed" }),
+							storage = one.second and { { addr = one.second, version = 4, ["OS-EXT-IPS:type"] = "fixed" } } } or {} }
 				end) }
 		end,
 		words = { ACTIVE = "live", BUILD = "booting", DELETED = "dead", ERROR = "unknown", HARD_REBOOT = "live", MIGRATING = "live",
@@ -287,6 +325,7 @@ clouds["kubernetes.endpoints"] = {
 		return require "providers.kubernetes".endpoints(o)
 	end,
 	by_name = true, list = "/apis/discovery.k8s.io/v1/namespaces/db/endpointslices", file = true, place = "/a",
+	empty = function(path) return path:find "statefulsets" and { metadata = { continue = "more" }, items = json.list {} } end,
 	others = function(machines)
 		return {
 			{ path = "/api/v1/namespaces/db/services/etcd", answers = { { body = '{"spec":{"publishNotReadyAddresses":true}}' } } },
@@ -296,7 +335,7 @@ clouds["kubernetes.endpoints"] = {
 	end,
 	page = function(machines, following)
 		return json.encode { kind = "EndpointSliceList", metadata = { continue = following and "c" .. following or "" },
-			items = json.list { { addressType = "IPv4", endpoints = each(machines, function(one)
+			items = json.list { { addressType = "IPv4", endpoints = not machines[1] and json.null or each(machines, function(one)
 				return { addresses = json.list { one.address or nil }, hostname = one.address and one.name, targetRef = { kind = "Pod", name = one.name }, zone = "a",
 					conditions = { ready = one.word == "ready", terminating = one.word == "terminating" or nil } }
 			end) } } }

@@ -6,6 +6,7 @@ local farewell = require "util.cleanup"
 local http = require "core.http"
 local json = require "core.json"
 local scratch = require "spec.support.scratch"
+local tables = require "util.tables"
 local task = require "core.task"
 
 local SECRET = "s3cr3t-t0ken"
@@ -78,7 +79,7 @@ end
 
 -- The contract --------------------------------------------------------------------------------------
 
-local contract, with_token = {}, {}
+local contract, with_token, with_several = {}, {}, {}
 
 contract["gives every machine its state, and none to a word that it has never heard"] = function(cloud)
 	local machines, expected = { machine(1) }, { ["etcd-1"] = "live" }
@@ -115,6 +116,60 @@ contract["reads every page, an empty one too"] = function(cloud)
 	local n, last = listed(cloud)
 	assert.equal(3, n)
 	assert.truthy(last:find("382", 1, true), last)
+end
+
+-- Lists one machine per page, with an empty page before each and at the end. The other lists begin with an empty page.
+local function say_sparsely(cloud, machines)
+	if cloud.single then return say(cloud, ok(cloud, machines)) end
+	local rules, pages = cloud.others and cloud.others(machines) or {}, {}
+	for _, rule in ipairs(cloud.empty and rules or {}) do
+		local empty = cloud.empty(rule.path)
+		if empty then table.insert(rule.answers, 1, { body = json.encode(empty) }) end
+	end
+	for n = 1, 2 * #machines do pages[n] = { body = cloud.page({ n % 2 == 0 and machines[n // 2] or nil }, n + 1) } end
+	table.insert(pages, { body = cloud.page {} })
+	table.insert(rules, { path = cloud.list, answers = pages })
+	server:say(table.unpack(rules))
+end
+
+contract["gives the same inventory for any order, short and empty pages, and a repeated instance"] = function(cloud)
+	say(cloud, ok(cloud, three))
+	local expected = assert(look(provider(cloud, { desired = 3 })))
+	for _, order in ipairs { { 3, 2, 1 }, { 2, 1, 3 }, { 2, 3, 3, 1 } } do
+		local machines = {}
+		for i, n in ipairs(order) do machines[i] = machine(n, { reversed = i % 2 == 1 }) end
+		say_sparsely(cloud, machines)
+		assert.same(expected, assert(look(provider(cloud, { desired = 3 }))))
+	end
+end
+
+with_several["chooses an address by its rule, lists the other, and warns once if that is a guess"] = function(cloud)
+	local ask, warnings = provider(cloud), {}
+	for _, reversed in ipairs { false, true } do
+		say(cloud, ok(cloud, { machine(1, { second = "10.98.0.1", reversed = reversed }), three[2] }))
+		local logged, inventory, why = scratch.logged(look, ask)
+		local one, two = table.unpack(assert(inventory, why).instances)
+		local chosen, other = "10.99.0.1", "10.98.0.1"
+		if reversed and cloud.several == "first" then chosen, other = other, chosen end
+		assert.equal(chosen, one.addresses.private_v4)
+		assert.same({ other }, tables.filter(one.other_addresses.private_v4, function(address) return address ~= chosen end))
+		assert.is_nil(two.other_addresses)
+		for _, line in ipairs(logged) do warnings[#warnings + 1] = line:match "^warn: .*10%.98%.0%.1.*" end
+	end
+	assert.equal(cloud.several == "primary" and 0 or 1, #warnings)
+	if cloud.several == "network" then assert.matches("`network`", warnings[1]) end
+end
+
+with_several["does not call a member deleted that is at an instance's other address"] = function(cloud)
+	say(cloud, ok(cloud, { three[1], machine(2, { second = "10.98.0.2" }) }))
+	local _, inventory, why = scratch.logged(look, provider(cloud), { { name = "other", peer_urls = { "http://10.98.0.2:2380" } } })
+	assert.same({}, assert(inventory, why).forgotten)
+end
+
+with_several["accepts an instance that is repeated with its addresses in another order"] = function(cloud)
+	say_sparsely(cloud, { machine(1, { second = "10.98.0.1" }), machine(1, { second = "10.98.0.1", reversed = true }) })
+	local _, inventory, why = scratch.logged(look, provider(cloud))
+	assert.same({ ["etcd-1"] = "live" }, states(assert(inventory, why)))
 end
 
 contract["asks again what was too much, or failed on the other side"] = function(cloud)
@@ -298,6 +353,9 @@ describe("the contract of clouds:", function()
 	for name, cloud in pairs(clouds) do
 		for what, holds in pairs(contract) do
 			it(name .. " " .. what, function() holds(cloud, name) end)
+		end
+		for what, holds in pairs(cloud.several and with_several or {}) do
+			it(name .. " " .. what, function() holds(cloud) end)
 		end
 		for what, holds in pairs(cloud.token and with_token or cloud.file and with_token or {}) do
 			it(name .. " " .. what, function() holds(cloud, name) end)

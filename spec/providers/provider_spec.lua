@@ -59,6 +59,22 @@ describe("provider.json", function()
 		assert.same({ true, { public_v6 = "2001:db8:1::1" } }, { list.complete, list.instances[1].addresses })
 	end)
 
+	it("takes a list of addresses, best first, and skips what is no IP address", function()
+		server:say { path = "/list", answers = { { body = '[{"id":"a","ips":[null,"10.99.0.2",{},"10.0.0.0/8","10.99.0.1"],"none":[]}]' } } }
+		local list = assert(provider.json { endpoint = server.url, path = "/list", self = "a",
+			machine = { id = "id", private_v4 = "ips", public_v4 = "none" } } {})
+		assert.same({ private_v4 = "10.99.0.2" }, list.instances[1].addresses)
+		assert.same({ private_v4 = { "10.99.0.1" } }, list.instances[1].other_addresses)
+	end)
+
+	it("of DigitalOcean lists a reserved IP as a further address", function()
+		server:say { path = "/v2/droplets", answers = { { body = [[{"droplets":[{"id":1,"status":"active","networks":{"v4":[
+			{"type":"public","ip_address":"192.0.2.9"},{"type":"public","ip_address":"192.0.2.1"}]}}]}]] } } }
+		restore = fake.environment { DIGITALOCEAN_TOKEN = "t" }
+		local one = assert(require "providers.digitalocean".tag { "etcd", endpoint = server.url, self = "1" } {}).instances[1]
+		assert.same({ "192.0.2.9", { public_v4 = { "192.0.2.1" } } }, { one.addresses.public_v4, one.other_addresses })
+	end)
+
 	it("of Hetzner takes no label that would be more than one condition", function()
 		assert.error_matches(function()
 			local ask = require "providers.hetzner".labels { role = "etcd,stage!=prod" }

@@ -37,7 +37,23 @@ local function state_of(o, word)
 	return (o.states or OWN)[word or ""] or "unknown"
 end
 
--- An item -> as inventory {} takes it | nil, what is wrong
+local function is_ip_address(value)
+	return type(value) == "string" and net.address(value) ~= nil
+end
+
+-- Stores an address, or a list with the best first.  Returns a warning if `advice` marks the choice as a guess.
+local function set_address(one, kind, value, advice)
+	local list = type(value) == "table" and kind ~= "hostname" and tables.filter(value, is_ip_address) or { text(value) }
+	one.addresses[kind] = table.remove(list, 1)
+	if not list[1] then return nil end
+	one.other_addresses = one.other_addresses or {}
+	one.other_addresses[kind] = list
+	if not advice then return nil end
+	return ("instance %s has several %s addresses and no primary one, so the default of %s rather than %s is a guess; %s")
+		:format(one.name, kind, one.addresses[kind], table.concat(list, ", "), advice)
+end
+
+-- An item -> as inventory {} takes it, nil, warnings by kind of address | nil, what is wrong
 local function machine(o, item, seen)
 	local function get(key) return value_of(item, o.machine[key], seen) end
 	local id = text(get "id") or text(get "name")
@@ -51,19 +67,24 @@ local function machine(o, item, seen)
 		launched = type(launched) == "number" and launched or date.parse(text(launched) or "") or 0,
 		tags = tags_of(get "tags"), state = state_of(o, get "state"),
 	}
-	for _, key in ipairs(check.address_keys) do one.addresses[key] = text(get(key)) end
-	return one
+	local warnings = {}
+	for _, key in ipairs(check.address_keys) do warnings[key] = set_address(one, key, get(key)) end
+	return one, nil, warnings
 end
 
 -- Who is who --------------------------------------------------------------------------------------
 
-local function has_address(one, address)
+local function includes(addresses, address)
 	local canonical = net.address(address) or address
-	return tables.any(one.addresses, function(its) return its == address or net.address(its) == canonical end)
+	return tables.any(addresses, function(its) return its == address or net.address(its) == canonical end)
+end
+
+local function has_other_address(one, address)
+	return tables.any(one.other_addresses or {}, function(list) return includes(list, address) end)
 end
 
 local function is(one, who)
-	return who ~= nil and (one.id == who or one.name == who or has_address(one, who))
+	return who ~= nil and (one.id == who or one.name == who or includes(one.addresses, who))
 end
 
 -- Whether this machine may be the member's: it has its name, its id is in it, or it is at its address.
@@ -74,7 +95,7 @@ local function is_member(one, member)
 	if not instance.has_address and member_name.contains(member.name, one.name, instance) then return true end
 	for _, url in ipairs(member.peer_urls or {}) do
 		local parsed = net.url(url)
-		if parsed and has_address(one, parsed.host) then return true end
+		if parsed and (includes(one.addresses, parsed.host) or has_other_address(one, parsed.host)) then return true end
 	end
 	return false
 end
@@ -97,11 +118,11 @@ end
 -- had -> true | nil, why it is another
 local function complete(known, one)
 	for key, address in pairs(one.addresses) do
-		if (known.addresses[key] or address) ~= address then
+		if (known.addresses[key] or address) ~= address and not has_other_address(known, address) then
 			return nil, ("the API returned a duplicate instance ID %s (addresses %s and %s); each instance needs a unique ID")
 				:format(one.id, known.addresses[key], address)
 		end
-		known.addresses[key] = address
+		known.addresses[key] = known.addresses[key] or address
 	end
 	return true
 end
@@ -110,10 +131,11 @@ end
 -- Where a function says who belongs, the selection only spares us most of those that do not.
 local function add(o, list, items, seen, selected)
 	for _, item in ipairs(items) do
-		local one, why = machine(o, item, seen)
+		local one, why, warnings = machine(o, item, seen)
 		if not one then return nil, why end
 		local belongs = selected
 		if o.belongs then belongs, why = o.belongs(item, seen.also, seen.here, selected) end
+		for kind, warning in pairs(belongs and warnings or {}) do list.warnings[kind] = list.warnings[kind] or warning end
 		local known = list.by_id[one.id]
 		if not selected then list.met[one.id] = true end
 		if known and belongs then
@@ -174,7 +196,7 @@ end
 -- The list so far lacks this machine, or one that must be in it: all have to be asked for.
 ---@return boolean
 function roster.lacks(o, items, seen)
-	local list = { instances = {}, by_id = {} }
+	local list = { instances = {}, by_id = {}, warnings = {} }
 	if not add(o, list, items, seen, true) then return false end
 	local mine = seen.self == nil or tables.any(list.instances, function(one) return is(one, seen.self) end)
 	return first_unlisted(o, list, seen) ~= nil or not mine
@@ -186,9 +208,9 @@ end
 ---@param all table[]?       every machine's, where they were asked for
 ---@param seen rest.Listing
 ---@param doubt string?      what shows that an answer was not whole
----@return table|nil, string?
+---@return table|nil, string?, table<string, string>? warnings  by kind of address
 function roster.of(o, chosen, all, seen, doubt)
-	local list = { instances = {}, by_id = {}, met = {} }
+	local list = { instances = {}, by_id = {}, met = {}, warnings = {} }
 	local fine, why = add(o, list, chosen, seen, true)
 	local count = #list.instances
 	if fine then fine, why = add(o, list, all or {}, seen, false) end
@@ -207,7 +229,7 @@ function roster.of(o, chosen, all, seen, doubt)
 	return {
 		self = mine or seen.self, instances = list.instances, desired = desired, complete = not doubt, why = doubt,
 		gone = "unknown", forgotten = deleted, lag = o.lag or 15, source = o.what,
-	}
+	}, nil, list.warnings
 end
 
 return roster
