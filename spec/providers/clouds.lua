@@ -184,7 +184,7 @@ clouds.vsphere = {
 		o.role, o.user, o.password = "etcd", "etcd", "pass"
 		return require "providers.vsphere"(o)
 	end,
-	list = "/sdk", proves = true, step = 17,
+	list = "/sdk", proves = true, step = 17, several = "primary",
 	lists = function(body) return body:find("ContainerView</type>", 1, true) or body:find("<token>", 1, true) end,
 	page = function(machines, following)
 		local token = following and ("<token>%d</token>"):format(following) or ""
