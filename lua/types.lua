@@ -646,7 +646,7 @@ function Permit:take(action) end
 ---@field query table<string, any>?
 ---@field body table?          sent as JSON
 ---@field items Place?         path of the list, or function(body, here, headers) returning the list, why it is incomplete, and why absence from it proves nothing
----@field next Place?          where the next page's address or token is
+---@field next Place?          where the next page's address or token is; default: the Link header
 ---@field page string?         the parameter that takes that token
 ---@field optional boolean?    of a further question: where the answer may not be read, or is not there, it is false
 ---@class vsphere.Options      of vsphere {}; see docs/guides/vsphere.md

@@ -92,7 +92,8 @@ end
 ---@param header string?  the response's Link lines, joined with commas
 ---@return string?, string?, Code?
 function link.next(url, header)
-	local links, found = next_links(header or ""), nil
+	if not header or not header:lower():gsub("\\", ""):find "next" then return nil end -- however malformed it is
+	local links, found = next_links(header), nil
 	if not links then return nil, MALFORMED, "parse" end
 	for _, candidate in ipairs(links) do
 		if candidate.target:find "[%s%c]" then return nil, MALFORMED, "parse" end

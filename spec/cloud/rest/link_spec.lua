@@ -41,7 +41,7 @@ describe("link.next", function()
 			"<https://api.example@other.example/2>; rel=next", "<https://api.example.org/2>; rel=next",
 		},
 		malformed = {
-			"/2; rel=next", "</2", "</2>;", '</2>; rel="next', "</2> rel=next", "</a b>; rel=next",
+			"/2; rel=next", "</2; rel=next", "</2>; next", '</2>; rel="next', "</2> rel=next", "</a b>; rel=next",
 			"</1>; rel=prev </2>; rel=next",
 		},
 		ambiguous = { "</2>; rel=next, </3>; rel=next", '</2>; rel=next; anchor="/disks"' },
@@ -54,4 +54,8 @@ describe("link.next", function()
 			end)
 		end
 	end
+
+	it("ignores a malformed header that cannot name a next page", function()
+		assert.same({}, { link.next(URL, "https://api.example/docs; rel=help") })
+	end)
 end)
