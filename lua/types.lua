@@ -16,6 +16,7 @@
 ---@field name string
 ---@field addresses table<string, string>  private_v4 private_v6 public_v4 public_v6 hostname
 ---@field other_addresses table<string, string[]>?  further IP addresses of each kind, best first; the one that its member uses replaces that in `addresses`
+---@field address_advice table<string, string>?  for each kind of address that the provider had to guess, how to choose one
 ---@field by_hostname boolean? its URLs use addresses.hostname, unless etcd.address is a function
 ---@field zone string
 ---@field region string

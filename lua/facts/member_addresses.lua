@@ -68,4 +68,23 @@ function member_addresses.retain(policy, inventory, members, own)
 	return changed
 end
 
+---Returns a warning if the URLs of a new member would depend on a provider's guess, which the policy does not settle.
+---@param policy Policy
+---@param inventory Inventory
+---@return string?
+function member_addresses.guess(policy, inventory)
+	for _, instance in ipairs(inventory.instances) do
+		local variants = instance.state == "live" and identity.variants(policy, inventory, instance) or {}
+		for _, variant in ipairs(variants) do
+			for kind, advice in pairs(variant.peer_url ~= variants[1].peer_url and instance.address_advice or {}) do
+				local first, other = variants[1].addresses[kind], variant.addresses[kind]
+				if first ~= other then
+					return ("instance %s has no primary address, so the choice of %s rather than %s for a new member is a "
+						.. "guess; %s"):format(instance.name, first, other, advice)
+				end
+			end
+		end
+	end
+end
+
 return member_addresses

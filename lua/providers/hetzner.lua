@@ -23,7 +23,7 @@ end
 local function private_v4(server)
 	local list = {}
 	for _, network in ipairs(rest.get(server, "private_net") or {}) do list[#list + 1] = network.ip end
-	return list, "a CIDR in `etcd.address` overrides it"
+	return list, "set `etcd.address` to a CIDR"
 end
 
 -- Before July 2026 the location was nested in `datacenter`.

@@ -23,7 +23,7 @@ local function address(private)
 			local inside = net.inside(one, "192.168.0.0/16") or net.inside(one, "10.0.0.0/8")
 			if inside == private then table.insert(list, one) end
 		end
-		return list, "a CIDR in `etcd.address` overrides it"
+		return list, "set `etcd.address` to a CIDR"
 	end
 end
 

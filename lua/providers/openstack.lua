@@ -39,7 +39,7 @@ end
 -- Returns a function that lists the addresses of this kind in the network, or in all by name.  Nova marks no primary.
 local function address(network, version, kind)
 	return function(server)
-		local list, first_network, advice = {}, nil, "a CIDR in `etcd.address` overrides it"
+		local list, first_network, advice = {}, nil, "set `etcd.address` to a CIDR"
 		for _, name in ipairs(options.sorted(type(server.addresses) == "table" and server.addresses or {})) do
 			for _, one in ipairs((not network or name == network) and server.addresses[name] or {}) do
 				if one.version == version and (one["OS-EXT-IPS:type"] or "fixed") == kind then

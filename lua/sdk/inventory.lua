@@ -106,7 +106,7 @@ local INVENTORY = {
 }
 local INSTANCE = {
 	id = line, name = line, address = ip_address, addresses = check.table, tags = tags, why = line,
-	by_hostname = check.boolean, other_addresses = check.table,
+	by_hostname = check.boolean, other_addresses = check.table, address_advice = check.table,
 	zone = { line, default = "" }, region = { line, default = "" },
 	launched = { time, default = 0 }, since = { time, default = 0 },
 	state = { check.one_of("booting", "live", "leaving", "dead", "unknown"), default = "live" },
@@ -115,9 +115,10 @@ local ADDRESSES = {
 	private_v4 = ip_address, private_v6 = ip_address, public_v4 = ip_address, public_v6 = ip_address,
 	hostname = host_name,
 }
-local OTHER_ADDRESSES = {
-	private_v4 = ip_addresses, private_v6 = ip_addresses, public_v4 = ip_addresses, public_v6 = ip_addresses,
-}
+local function by_kind(rule)
+	return { private_v4 = rule, private_v6 = rule, public_v4 = rule, public_v6 = rule }
+end
+local BY_KIND = { other_addresses = by_kind(ip_addresses), address_advice = by_kind(line) }
 
 -- A copy of a table as its fields have it -> copy | nil, message, code; the message begins with `what`
 local function read(what, t, fields)
@@ -145,10 +146,12 @@ local function instance(i, t)
 	if not made then return bad("%s", why) end
 	made.addresses, why = read(what .. "addresses: ", made.addresses or {}, ADDRESSES)
 	if not made.addresses then return bad("%s", why) end
-	if made.other_addresses then
-		made.other_addresses, why = read(what .. "other_addresses: ", made.other_addresses, OTHER_ADDRESSES)
-		if not made.other_addresses then return bad("%s", why) end
-		if not next(made.other_addresses) then made.other_addresses = nil end
+	for key, fields in pairs(BY_KIND) do
+		if made[key] then
+			made[key], why = read(what .. key .. ": ", made[key], fields)
+			if not made[key] then return bad("%s", why) end
+			if not next(made[key]) then made[key] = nil end
+		end
 	end
 	if made.address then made.addresses[made.address:find ":" and "private_v6" or "private_v4"] = made.address end
 	made.id = made.id or made.name or t.address or ""
@@ -381,7 +384,8 @@ function inventory.parse(text)
 	if #t.instances > inventory.MAX_INSTANCES then return too_many() end
 	for i, one in ipairs(t.instances) do
 		if type(one) == "string" then t.instances[i] = { address = one } end
-		for _, part in pairs(type(one) == "table" and { one, one.addresses, one.other_addresses } or {}) do
+		local parts = type(one) == "table" and { one, one.addresses, one.other_addresses, one.address_advice }
+		for _, part in pairs(parts or {}) do
 			if type(part) == "table" then filled(part) end
 		end
 	end

@@ -1,7 +1,6 @@
 -- sdk.rest: a client for cloud APIs that speak JSON, with the Google, Azure and OpenStack logins.
 -- Functions that perform I/O return nil, message, code on failure.  Deadlines are on the clock of task.now.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local getenv = require "util.getenv"
 local lazy = require "util.lazy"
 local azure = lazy "cloud.rest.azure"
@@ -10,7 +9,6 @@ local exchange = require "cloud.rest.exchange"
 local google = lazy "cloud.rest.google"
 local keystone = lazy "cloud.rest.keystone"
 local link = lazy "cloud.rest.link"
-local log = require "core.log"
 local net = require "core.net"
 local options = require "cloud.rest.options"
 local pagination = require "util.pagination"
@@ -202,21 +200,12 @@ rest.constructors = options.makers
 ---@return boolean
 function rest.needs_search(definition, listing) return roster.lacks(definition, listing.selected, listing) end
 
-local warned = setmetatable({}, { __mode = "k" }) -- the kinds of address, by definition
-
----Converts a listing into the argument of inventory {}.  Warns once of each kind of address that had to be guessed.
+---Converts a listing into the argument of inventory {}.
 ---@param definition table  as for provider.json
 ---@param listing rest.Listing
 ---@return table?, string?
 function rest.inventory(definition, listing)
-	local list, message, warnings = roster.of(definition, listing.selected, listing.all, listing, listing.incomplete)
-	if not warnings then return nil, message end
-	warned[definition] = warned[definition] or {}
-	for _, kind in ipairs(check.sorted(warnings)) do
-		if not warned[definition][kind] then log.warn(("%s: %s"):format(definition.what, warnings[kind])) end
-		warned[definition][kind] = true
-	end
-	return list
+	return roster.of(definition, listing.selected, listing.all, listing, listing.incomplete)
 end
 
 return rest

@@ -3,7 +3,6 @@
 local azure = require "providers.azure"
 local clouds = require "spec.providers.clouds"
 local json = require "core.json"
-local scratch = require "spec.support.scratch"
 local served = require "spec.providers.served"
 
 local SET = "/subscriptions/s/resourceGroups/g/providers/Microsoft.Compute/virtualMachineScaleSets/v"
@@ -93,15 +92,15 @@ served.describe("azure", function(s)
 			interface(true, "fd00::2", "10.99.0.2", "10.99.0.3"), interface(false, "10.99.0.4") }, view "PowerState/running").addresses)
 	end)
 
-	it("chooses among secondary NICs independently of their order, and warns", function()
+	it("chooses among secondary NICs independently of their order, and marks the guess", function()
 		local function nic(n)
 			return { id = "/nic/" .. n, properties = { primary = false, virtualMachine = { id = "/vm/V_0" },
 				ipConfigurations = { { properties = { privateIPAddress = "fd00::" .. n, privateIPAddressVersion = "IPv6" } } } } }
 		end
 		for _, nics in ipairs { { nic(1), nic(2) }, { nic(2), nic(1) } } do
-			local logged, vm = scratch.logged(tagged, nics, view "PowerState/running")
+			local vm = tagged(nics, view "PowerState/running")
 			assert.same({ "fd00::1", { "fd00::2" } }, { vm.addresses.private_v6, vm.other_addresses.private_v6 })
-			assert.matches("primary NIC", table.concat(logged))
+			assert.matches("primary NIC", vm.address_advice.private_v6)
 		end
 	end)
 

@@ -143,39 +143,38 @@ contract["gives the same inventory for any order, short and empty pages, and a r
 	end
 end
 
-with_several["chooses an address by its rule, lists the other, and warns once if that is a guess"] = function(cloud)
-	local ask, warnings = provider(cloud), {}
+with_several["chooses an address by its rule, lists the other, and marks a guess"] = function(cloud)
+	local ask = provider(cloud)
 	for _, reversed in ipairs { false, true } do
 		say(cloud, ok(cloud, { machine(1, { second = "10.98.0.1", reversed = reversed }), three[2] }))
-		local logged, inventory, why = scratch.logged(look, ask)
+		local inventory, why = look(ask)
 		local one, two = table.unpack(assert(inventory, why).instances)
 		local chosen, other = "10.99.0.1", "10.98.0.1"
 		if reversed and cloud.several == "first" then chosen, other = other, chosen end
 		assert.equal(chosen, one.addresses.private_v4)
 		assert.same({ other }, tables.filter(one.other_addresses.private_v4, function(address) return address ~= chosen end))
 		assert.is_nil(two.other_addresses)
-		for _, line in ipairs(logged) do warnings[#warnings + 1] = line:match "^warn: .*10%.98%.0%.1.*" end
+		assert.equal(cloud.several == "primary", one.address_advice == nil)
+		if cloud.several == "network" then assert.matches("`network`", one.address_advice.private_v4) end
 	end
-	assert.equal(cloud.several == "primary" and 0 or 1, #warnings)
-	if cloud.several == "network" then assert.matches("`network`", warnings[1]) end
 end
 
 with_several["does not call a member deleted that is at an instance's other address"] = function(cloud)
 	say(cloud, ok(cloud, { three[1], machine(2, { second = "10.98.0.2" }) }))
-	local _, inventory, why = scratch.logged(look, provider(cloud), { { name = "other", peer_urls = { "http://10.98.0.2:2380" } } })
+	local inventory, why = look(provider(cloud), { { name = "other", peer_urls = { "http://10.98.0.2:2380" } } })
 	assert.same({}, assert(inventory, why).forgotten)
 end
 
 with_several["accepts an instance that is repeated with its addresses in another order"] = function(cloud)
 	say_sparsely(cloud, { machine(1, { second = "10.98.0.1" }), machine(1, { second = "10.98.0.1", reversed = true }) })
-	local _, inventory, why = scratch.logged(look, provider(cloud))
+	local inventory, why = look(provider(cloud))
 	assert.same({ ["etcd-1"] = "live" }, states(assert(inventory, why)))
 end
 
 contract["asks again what was too much, or failed on the other side"] = function(cloud)
 	say(cloud, { status = 429, headers = { ["Retry-After"] = "0" }, body = "slow down" }, { status = 503 }, { status = 500 },
 		{ ["do"] = "close" }, { status = 502, body = "<html>no healthy upstream</html>" }, ok(cloud, three))
-	local _, inventory, why = scratch.logged(look, provider(cloud))
+	local inventory, why = look(provider(cloud))
 	assert.is_true(assert(inventory, why).complete)
 end
 

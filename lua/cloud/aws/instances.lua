@@ -1,8 +1,6 @@
 -- instances.lua - asks EC2 for machines (DescribeInstances), and reads what the answer says of each.
 -- SPDX-License-Identifier: MIT
 local date = require "util.date"
-local log = require "core.log"
-local once = require "util.once"
 local pages = require "util.pagination"
 local request = require "cloud.aws.api.request"
 local tables = require "util.tables"
@@ -10,8 +8,6 @@ local tables = require "util.tables"
 local instances = {}
 
 local PAGE = 1000 -- machines, the most that EC2 takes
-
-local is_news = once.new()
 
 local SHAPE = { DescribeInstancesResponse = {
 	nextToken = true,
@@ -100,16 +96,13 @@ local function all_v6(interfaces)
 	return list
 end
 
+-- Returns the IPv6 address, and advice if that is a guess.
 local function own_v6(machine, interface)
 	local primary = tables.find(items(interface.ipv6AddressesSet), "isPrimaryIpv6", "true")
 	local marked = primary and some(primary.ipv6Address) or some(machine.ipv6Address)
 	if marked then return marked end
 	local all = all_v6 { interface }
-	if all[2] and is_news("IPv6", true) then
-		log.warn(("EC2 instance %s has several IPv6 addresses, so the choice of %s is a guess; if etcd uses IPv6, "
-			.. "enable a primary IPv6 address on the network interface"):format(machine.instanceId, all[1]))
-	end
-	return all[1]
+	return all[1], all[2] and "enable a primary IPv6 address on the network interface"
 end
 
 -- Between regions that reach each other by public addresses alone, the same private address may be that of two
@@ -141,10 +134,11 @@ function instances.of(machine, region, near)
 	for _, tag in ipairs(items(machine.tagSet)) do
 		tags[tag.key or ""] = tag.value or ""
 	end
-	local v6 = all_v6(first_interfaces(machine))
+	local interfaces = first_interfaces(machine)
+	local v6, _, advice = all_v6(interfaces), own_v6(machine, interfaces[1])
 	return {
 		id = machine.instanceId, name = machine.instanceId, addresses = addresses(machine, region, near),
-		other_addresses = v6[2] and { private_v6 = v6 },
+		other_addresses = v6[2] and { private_v6 = v6 }, address_advice = advice and { private_v6 = advice },
 		zone = machine.placement and machine.placement.availabilityZone, region = region,
 		launched = date.parse(machine.launchTime or "") or 0, since = since(machine.reason), tags = tags,
 		state = machine.instanceState and machine.instanceState.name,

@@ -41,19 +41,16 @@ local function is_ip_address(value)
 	return type(value) == "string" and net.address(value) ~= nil
 end
 
--- Stores an address, or a list with the best first.  Returns a warning if `advice` marks the choice as a guess.
+-- Stores an address, or a list with the best first.  `advice` marks the choice as a guess.
 local function set_address(one, kind, value, advice)
 	local list = type(value) == "table" and kind ~= "hostname" and tables.filter(value, is_ip_address) or { text(value) }
 	one.addresses[kind] = table.remove(list, 1)
-	if not list[1] then return nil end
-	one.other_addresses = one.other_addresses or {}
-	one.other_addresses[kind] = list
-	if not advice then return nil end
-	return ("instance %s has several %s addresses and no primary one, so the default of %s rather than %s is a guess; %s")
-		:format(one.name, kind, one.addresses[kind], table.concat(list, ", "), advice)
+	if not list[1] then return end
+	one.other_addresses, one.address_advice = one.other_addresses or {}, one.address_advice or {}
+	one.other_addresses[kind], one.address_advice[kind] = list, advice
 end
 
--- An item -> as inventory {} takes it, nil, warnings by kind of address | nil, what is wrong
+-- An item -> as inventory {} takes it | nil, what is wrong
 local function machine(o, item, seen)
 	local function get(key) return value_of(item, o.machine[key], seen) end
 	local id = text(get "id") or text(get "name")
@@ -67,9 +64,8 @@ local function machine(o, item, seen)
 		launched = type(launched) == "number" and launched or date.parse(text(launched) or "") or 0,
 		tags = tags_of(get "tags"), state = state_of(o, get "state"),
 	}
-	local warnings = {}
-	for _, key in ipairs(check.address_keys) do warnings[key] = set_address(one, key, get(key)) end
-	return one, nil, warnings
+	for _, key in ipairs(check.address_keys) do set_address(one, key, get(key)) end
+	return one
 end
 
 -- Who is who --------------------------------------------------------------------------------------
@@ -131,11 +127,10 @@ end
 -- Where a function says who belongs, the selection only spares us most of those that do not.
 local function add(o, list, items, seen, selected)
 	for _, item in ipairs(items) do
-		local one, why, warnings = machine(o, item, seen)
+		local one, why = machine(o, item, seen)
 		if not one then return nil, why end
 		local belongs = selected
 		if o.belongs then belongs, why = o.belongs(item, seen.also, seen.here, selected) end
-		for kind, warning in pairs(belongs and warnings or {}) do list.warnings[kind] = list.warnings[kind] or warning end
 		local known = list.by_id[one.id]
 		if not selected then list.met[one.id] = true end
 		if known and belongs then
@@ -196,7 +191,7 @@ end
 -- The list so far lacks this machine, or one that must be in it: all have to be asked for.
 ---@return boolean
 function roster.lacks(o, items, seen)
-	local list = { instances = {}, by_id = {}, warnings = {} }
+	local list = { instances = {}, by_id = {} }
 	if not add(o, list, items, seen, true) then return false end
 	local mine = seen.self == nil or tables.any(list.instances, function(one) return is(one, seen.self) end)
 	return first_unlisted(o, list, seen) ~= nil or not mine
@@ -208,9 +203,9 @@ end
 ---@param all table[]?       every machine's, where they were asked for
 ---@param seen rest.Listing
 ---@param doubt string?      what shows that an answer was not whole
----@return table|nil, string?, table<string, string>? warnings  by kind of address
+---@return table|nil, string?
 function roster.of(o, chosen, all, seen, doubt)
-	local list = { instances = {}, by_id = {}, met = {}, warnings = {} }
+	local list = { instances = {}, by_id = {}, met = {} }
 	local fine, why = add(o, list, chosen, seen, true)
 	local count = #list.instances
 	if fine then fine, why = add(o, list, all or {}, seen, false) end
@@ -229,7 +224,7 @@ function roster.of(o, chosen, all, seen, doubt)
 	return {
 		self = mine or seen.self, instances = list.instances, desired = desired, complete = not doubt, why = doubt,
 		gone = "unknown", forgotten = deleted, lag = o.lag or 15, source = o.what,
-	}, nil, list.warnings
+	}
 end
 
 return roster

@@ -91,6 +91,11 @@ function multihomed.apply(run, inventory, data)
 	local variants = mine and identity.variants(run.policy, inventory, mine) or {}
 	local changed = member_addresses.retain(run.policy, inventory, members,
 		variants[1] and own_hosts(run, data, variants, members))
+	local guess = not state.warned and member_addresses.guess(run.policy, inventory)
+	if guess then
+		state.warned = true
+		log.warn(guess)
+	end
 	if run.acts and mine and variants[1] and variants[1].peer_url ~= mine.peer_url and state.logged ~= mine.peer_url then
 		state.logged = mine.peer_url
 		log.info(("keeping this member's address %s, although a new member on this node would get %s")

@@ -2,7 +2,6 @@
 -- SPDX-License-Identifier: MIT
 local answered = require "spec.cloud.aws.answered"
 local build = require "spec.support.build"
-local scratch = require "spec.support.scratch"
 local task = require "core.task"
 local tasks = require "util.task"
 
@@ -100,23 +99,23 @@ describe("providers.aws", function()
 		assert.same(expected, aws.asg() {})
 	end)
 
-	it("chooses the same IPv6 address for any order of interfaces and addresses, and warns once of a guess", function()
+	it("chooses the same IPv6 address for any order of interfaces and addresses, and marks a guess", function()
 		local function interface(card, ...)
 			return { attachment = { deviceIndex = "0", networkCardIndex = card }, ipv6AddressesSet = { item = { ... } } }
 		end
 		local function chosen(...)
 			local own = machine(SELF, { networkInterfaceSet = { item = { ... } } })
 			said.request = function(o) return o.action == "DescribeInstances" and described(own) or everything(o) end
-			local logged, list = scratch.logged(aws.asg(), {})
+			local list = aws.asg() {}
 			assert.same({ private_v6 = { "fd00::1", "fd00::2", "fd00::3" } }, list.instances[1].other_addresses)
-			return { list.instances[1].addresses.private_v6, table.concat(logged):find "primary IPv6" ~= nil }
+			return { list.instances[1].addresses.private_v6, list.instances[1].address_advice ~= nil }
 		end
 		local low, high = { ipv6Address = "fd00::2" }, { ipv6Address = "fd00::3", isPrimaryIpv6 = "true" }
 		local second_card = interface("1", { ipv6Address = "fd00::1" })
 		assert.same({ "fd00::3", false }, chosen(second_card, interface("0", low, high)))
 		high.isPrimaryIpv6 = "false"
 		assert.same({ "fd00::2", true }, chosen(second_card, interface("0", high, low)))
-		assert.same({ "fd00::2", false }, chosen(interface("0", low, high), second_card))
+		assert.same({ "fd00::2", true }, chosen(interface("0", low, high), second_card))
 	end)
 
 	it("asks for its own group once where metadata does not tell", function()
