@@ -29,6 +29,7 @@ describe("the defrag rule", function()
 		{ "needs disk space", "b", {}, "refuse: not enough free disk.* 174 MB", { disk_free = 173e6 } },
 		{ "backs off after a failure", "b", {}, "wait: .* 300 s .*EIO", { last = { at = NOW - 299, error = "EIO" } } },
 		{ "retries a failure", "b", {}, "defrag", { last = { at = NOW - 300, error = "EIO" } } },
+		{ "retries after the clock was set back", "b", {}, "defrag", { last = { at = NOW + 18000, error = "EIO" } } },
 		{ "backs off if it gained nothing", "b", {}, "wait: .* of b .*too little.* 3600 s", { last = { at = NOW, db_size = 2e8, db_size_in_use = 1 } } },
 		{ "ignores the thresholds under NOSPACE", "b", { all = FULL }, "defrag: b " },
 		{ "keeps the leader last under NOSPACE", "a", { all = FULL }, "wait: .* first" },

@@ -137,13 +137,18 @@ local function disarm()
 	return { action = "disarm", reason = "every member is safely under its quota" }
 end
 
+-- An attempt lies in the future if the clock has been set back since.
+local function is_recent(f, attempt, seconds)
+	return math.abs(f.now - attempt.at) < seconds
+end
+
 -- A supervisor defragments only its own member, whose disk it can check.
 local function own_turn(f, own, state, is_due)
 	local next_up, last = first(f, is_due), state.last
 	if not is_due(facts.probe(f, own)) or own.id == f.cluster.leader and next_up.id ~= own.id then
 		return wait("member %s must be defragmented first; if this persists, see the etcd-bootstrap log on its node",
 			plan.who(next_up))
-	elseif last and last.error and f.now < last.at + RETRY_AFTER_ERROR then
+	elseif last and last.error and is_recent(f, last, RETRY_AFTER_ERROR) then
 		return wait("retrying %d s after the last attempt, which failed: %s", RETRY_AFTER_ERROR, last.error)
 	end
 	return defragment(f, own, state)
@@ -180,7 +185,7 @@ function defrag.decide(f, settings, state)
 
 	local function is_due(db) return is_fragmented(db, settings) end
 	if not is_due(facts.probe(f, own)) then return nil end
-	if state.last and is_due(state.last) and f.now < state.last.at + RETRY_AFTER_NO_GAIN then
+	if state.last and is_due(state.last) and is_recent(f, state.last, RETRY_AFTER_NO_GAIN) then
 		return wait("the last defragmentation of %s freed too little space, so it is not repeated for %d s; raise the policy "
 			.. "key keep.defrag.min_free to avoid such attempts", plan.who(own), RETRY_AFTER_NO_GAIN)
 	end
