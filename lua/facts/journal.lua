@@ -1,6 +1,9 @@
 -- journal.lua - what this machine remembers between runs about the members that it saw: since when their machines are
 -- dead, since when a learner has not started, and whose removal was asked for.  It helps, but proves nothing.  Pure;
 -- etcd/storage/state.lua keeps it on the disk.
+--
+-- Invariant: a grace period contains no time at which this node saw the member alive, and begins no later than when it
+-- next saw it gone. It is measured on the monotonic clock. docs/reference/safety.md has the limits.
 -- SPDX-License-Identifier: MIT
 local alive = require "facts.liveness"
 local clusters = require "facts.clusters"
@@ -8,10 +11,21 @@ local tables = require "util.tables"
 
 local journal = {}
 
+local CLOCK_JUMP = 5 -- seconds; a smaller step of the wall clock is ignored
+
+journal.TIMERS = { "dead_since", "pending_since", "revived", "clock_offset" } -- the fields that `note_timers` writes
+
 -- An empty journal.
 ---@return Journal
 function journal.new()
 	return { dead_since = {}, pending_since = {}, asked_remove = {}, clusters = {}, asides = {} }
+end
+
+-- The provider was wrong about this member, so its time of death must not start the next grace period either.
+local function revive(kept, id)
+	if not kept.dead_since[id] then return end
+	kept.revived = kept.revived or {}
+	kept.dead_since[id], kept.revived[id] = nil, true
 end
 
 -- Notes since when each member's machine is dead.  A list that proves nothing yet, as the first one of a run, does not
@@ -20,15 +34,45 @@ function journal.note_dead(kept, cluster, inventory, now)
 	if not cluster or not inventory then return end
 	local seen = {}
 	for _, member in ipairs(cluster.members) do
+		if alive.may_live(member, inventory) then revive(kept, member.id) end
 		local how = alive.dead(member, inventory, cluster)
 		local known = kept.dead_since[member.id]
-		if how and (not known or known.word ~= (how == "word") or known.at > now) then
-			local since = how == "word" and alive.dead_since(member, inventory) or 0
+		if how and (not known or known.word ~= (how == "word")) then
+			local trusted = how == "word" and not (kept.revived or {})[member.id]
+			local since = trusted and alive.dead_since(member, inventory) or 0
 			known = { at = since > 0 and since or now, word = how == "word" }
 		end
-		seen[member.id] = (how or not alive.may_live(member, inventory)) and known or nil
+		seen[member.id] = known
 	end
 	kept.dead_since = seen
+	for id in pairs(kept.revived or {}) do
+		if not clusters.find(cluster.members, id) then kept.revived[id] = nil end
+	end
+end
+
+-- Returns the set of the members that respond. The probes of a restart have only member lists.
+local function responders(f)
+	local ids = {}
+	for _, probe in pairs(f.probes) do
+		if probe.member_id and clusters.is_etcd(probe) then ids[probe.member_id] = true end
+		for _, member in ipairs(f.quick and not probe.member_id and probe.members or {}) do
+			if tables.contains(member.peer_urls, probe.peer_url) then ids[member.id] = true end
+		end
+	end
+	return ids
+end
+
+---Cancels the grace period of every member that responds or is listed as alive. It needs neither quorum nor a provider.
+---@param kept Journal
+---@param f Facts
+function journal.note_alive(kept, f)
+	if not next(kept.dead_since) then return end
+	for id in pairs(responders(f)) do revive(kept, id) end
+	for _, cluster in ipairs(f.cluster and { f.cluster } or f.clusters) do
+		for _, member in ipairs(cluster.members) do
+			if f.inventory and alive.may_live(member, f.inventory) then revive(kept, member.id) end
+		end
+	end
 end
 
 -- Returns whether every instance that could be this member has shown before that it is not. A waiting node is
@@ -41,16 +85,15 @@ local function accounts_for_all(entry, f, member)
 	return true
 end
 
----Cancels the grace period of an absent voter that has never started, if it responds or may be an unmatched instance.
----No provider can confirm its death, so all the evidence must last for that period. Call it after `note_dead`.
+---Cancels the grace period of a member that is alive, and of an absent voter that has never started and may be an
+---unmatched instance: no provider can confirm its death. Call it after `note_dead`.
 ---@param kept Journal
 ---@param f Facts
 function journal.note_doubts(kept, f)
+	journal.note_alive(kept, f)
 	for _, member in ipairs(f.cluster and f.inventory and clusters.voters(f.cluster) or {}) do
 		local entry = member.name == "" and kept.dead_since[member.id]
-		if entry and not entry.word and not (clusters.silent(member, f.probes) and accounts_for_all(entry, f, member)) then
-			kept.dead_since[member.id] = nil
-		end
+		if entry and not entry.word and not accounts_for_all(entry, f, member) then kept.dead_since[member.id] = nil end
 	end
 end
 
@@ -65,6 +108,38 @@ function journal.note_pending(kept, cluster, now)
 		end
 	end
 	kept.pending_since = seen
+end
+
+-- Moves the timers with the wall clock. A reboot looks like a step forward, so it can only prolong them.
+local function follow_clock(kept, offset)
+	local jump = offset - kept.clock_offset
+	if math.abs(jump) < CLOCK_JUMP then return end
+	kept.clock_offset = offset
+	for _, entry in pairs(kept.dead_since) do entry.at = entry.at + jump end
+	for id, at in pairs(kept.pending_since) do kept.pending_since[id] = at + jump end
+end
+
+---Updates all timers after a full pass. A time in the future is replaced with the present.
+---@param kept Journal
+---@param f Facts
+---@param time {now: number, clock: number}  the wall clock and the monotonic clock, after the probes
+---@param responded table<Id, number>  when each member last responded to this process, on the monotonic clock; updated
+function journal.note_timers(kept, f, time, responded)
+	local offset = time.now - time.clock
+	if not kept.clock_offset then -- releases up to 0.6.0 saved none, and kept the timer of a member that responded
+		kept.clock_offset = offset
+		for _, entry in pairs(kept.dead_since) do entry.at = time.now end
+	end
+	follow_clock(kept, offset)
+	journal.note_dead(kept, f.cluster, f.inventory, time.now)
+	journal.note_doubts(kept, f)
+	journal.note_pending(kept, f.cluster, math.floor(time.now))
+	for id in pairs(responders(f)) do responded[id] = time.clock end
+	for id, entry in pairs(kept.dead_since) do
+		local last_response = responded[id] and responded[id] + kept.clock_offset or entry.at
+		entry.at = math.min(math.max(entry.at, last_response), time.now)
+	end
+	if not next(kept.dead_since) and not next(kept.pending_since) then kept.clock_offset = nil end
 end
 
 -- Records a cluster that has or had quorum, as evidence for the rule previous-cluster.

@@ -94,6 +94,7 @@ function facts.probe(f, member)
 end
 
 ---Returns how a member's instance is known to be dead, and the Unix time since when, if the journal has it.
+---For a member that still responds, that time is now.
 ---@param f Facts
 ---@param member Member
 ---@return "terminated"|"absent"|nil how  reported by the provider, or missing from an exhaustive inventory
@@ -102,7 +103,7 @@ function facts.dead(f, member)
 	local how = liveness.dead(member, f.inventory, f.cluster)
 	if not how then return nil end
 	local entry = f.journal.dead_since[member.id]
-	return how == "word" and "terminated" or "absent", entry and entry.at
+	return how == "word" and "terminated" or "absent", entry and entry.at or facts.responds(f, member) and f.now or nil
 end
 
 ---Returns whether the inventory would prove an instance of this name gone by not listing it.

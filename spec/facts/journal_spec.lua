@@ -46,6 +46,90 @@ describe("the grace period of an absent voter that never started", function()
 	end)
 end)
 
+describe("a grace period", function()
+	local C, kept, responded = build.id "c", nil, nil
+	before_each(function() kept, responded = build.journal(), {} end)
+
+	local function absent(responding) return build.seen(build.voters(responding), "ab") end
+
+	local function listed(responding, state, since)
+		local f = build.seen(build.voters(responding), "abc", { c = state })
+		f.inventory.instances[3].since = since
+		return f
+	end
+
+	-- Returns how long c has been gone after a pass at this monotonic time. The wall clock is wrong by `skew`.
+	local function elapsed(clock, f, skew)
+		local now = NOW + clock + (skew or 0)
+		journal.note_timers(kept, f, { now = now, clock = clock }, responded)
+		return kept.dead_since[C] and now - kept.dead_since[C].at
+	end
+
+	for sign, observe in pairs {
+		["responds"] = function() return absent "abc" end,
+		["responds while the provider fails"] = function() return absent "abc", "inventory" end,
+		["responds without quorum"] = function() return absent "abc", "cluster" end,
+		["is listed as alive"] = function() return listed("ab", "live") end,
+		["is listed as alive without quorum"] = function() return listed("ab", "live"), "cluster" end,
+	} do
+		it("begins again after the member " .. sign .. ", whatever time the provider gives", function()
+			assert.same({ 0, 9 }, { elapsed(1, absent "ab"), elapsed(10, absent "ab") })
+			local f, unknown = observe()
+			if unknown then f[unknown] = nil end
+			assert.is_nil(elapsed(20, f))
+			responded = {}
+			assert.same({ 0, 5 }, { elapsed(90, listed("ab", "dead", 1)), elapsed(95, listed("ab", "dead", 1)) })
+		end)
+	end
+
+	it("is cancelled by the member's own list in a restart, but not by another's", function()
+		elapsed(1, absent "ab")
+		for _, name in ipairs { "b", "c" } do
+			local probe = build.probe(name, "unknown", { members = build.members "abc" })
+			journal.note_alive(kept, { quick = true, probes = { probe }, clusters = {} })
+			assert.equal(name == "c", kept.dead_since[C] == nil)
+		end
+	end)
+
+	it("does not begin while the member of a terminated instance responds", function()
+		assert.is_nil(elapsed(1, listed("abc", "dead", 1)))
+		responded = {}
+		assert.equal(0, elapsed(50, listed("ab", "dead", 1)))
+	end)
+
+	it("begins at the provider's time, but not before the last response", function()
+		elapsed(10, listed("abc", "live"))
+		assert.equal(30, elapsed(50, listed("ab", "dead", NOW + 20)))
+		kept = build.journal()
+		assert.equal(40, elapsed(50, listed("ab", "dead", 1)))
+	end)
+
+	it("begins once if the provider's time is in the future", function()
+		local f = listed("ab", "dead", NOW + 18000)
+		assert.same({ 0, 60 }, { elapsed(1, f), elapsed(61, f) })
+	end)
+
+	it("keeps its length when the clock is set", function()
+		local f = listed("ab", "dead", NOW)
+		assert.same({ 1, 2, 3 }, { elapsed(1, f), elapsed(2, f, 18000), elapsed(3, f, -900) })
+	end)
+
+	it("begins again once after a reboot", function()
+		local f = absent "ab"
+		assert.same({ 0, 0, 7 }, { elapsed(500, f), elapsed(10, f, 520), elapsed(17, f, 520) })
+	end)
+
+	it("begins again once if 0.6.0 saved it", function()
+		kept.dead_since[C] = { at = 1, word = false }
+		assert.same({ 0, 7 }, { elapsed(1, absent "ab"), elapsed(8, absent "ab") })
+	end)
+
+	it("leaves the journal of a healthy cluster unchanged", function()
+		elapsed(1, listed("abc", "live"))
+		assert.same(build.journal(), kept)
+	end)
+end)
+
 describe("journal.note_dead", function()
 	it("begins at the state's own time where the provider knows it, else now", function()
 		local kept, told = build.journal(), list("abc", { c = "dead" })
@@ -71,13 +155,6 @@ describe("journal.note_dead", function()
 		assert.same({ at = NOW, word = false }, kept.dead_since[build.id "c"])
 		journal.note_dead(kept, cluster "abc", list("abc", { c = "dead" }), NOW + 50)
 		assert.same({ at = NOW + 50, word = true }, kept.dead_since[build.id "c"])
-	end)
-
-	it("begins anew where the time kept lies ahead: a clock was set back", function()
-		local kept, told = build.journal(), list("abc", { c = "dead" })
-		kept.dead_since[build.id "c"] = { at = NOW + 1, word = true }
-		journal.note_dead(kept, cluster "abc", told, NOW)
-		assert.equal(NOW, kept.dead_since[build.id "c"].at)
 	end)
 
 	it("keeps the time over a list that proves nothing yet, and forgets it when the machine lives", function()

@@ -13,6 +13,12 @@ local function replacing(state)
 end
 
 describe("sdk.facts", function()
+	it("gives the present as the time of death of a member that still responds", function()
+		local f, c = replacing "live"
+		facts.instance(f, c.instance).state = "dead"
+		assert.same({ "terminated", f.now }, { facts.dead(f, c) })
+	end)
+
 	it("reports how and since when an instance is dead", function()
 		for state, how in pairs { dead = "terminated", gone = "absent" } do
 			local f, c = replacing(state)

@@ -25,23 +25,24 @@ local tasks = require "util.task"
 
 -- Changes the stored journal, unless a supervisor or `run` has locked it; those keep it current themselves.
 local function update_journal(policy, change)
-	local state <close>, message, code = states.open(policy.state_dir)
-	if not state then return code == "conflict", message end
-	change(state:journal())
-	return state:save()
+	local ok, message, code = states.amend(policy.state_dir, change)
+	return ok or code == "conflict", message
+end
+
+local function copy_timers(from, to)
+	for _, key in ipairs(journal.TIMERS) do to[key] = from[key] end
+	return to
 end
 
 local function timers_of(record)
-	return json.encode { record.dead_since, record.pending_since }
+	return json.encode(copy_timers(record, {}))
 end
 
 -- Lets the grace periods continue in the next run.
 local function save_timers(run)
 	local seen = run.state:journal()
 	if not run.once("timers", timers_of(seen)) then return true end
-	return update_journal(run.policy, function(stored)
-		stored.dead_since, stored.pending_since = seen.dead_since, seen.pending_since
-	end)
+	return update_journal(run.policy, function(stored) copy_timers(seen, stored) end)
 end
 
 -- The name lets a repeated `--member NAME` succeed.

@@ -37,6 +37,7 @@ local function is_removal(value)
 end
 
 local function is_number(value) return type(value) == "number" end
+local function is_true(value) return value == true end
 local function is_table(value) return type(value) == "table" end
 local function is_death(value) return is_table(value) and is_number(value.at) end
 local function is_trial(value) return is_table(value) and is_id(value.member_id) and type(value.name) == "string" end
@@ -62,6 +63,8 @@ end
 local function journal_of(t)
 	local journal = { seen = is_id(t.seen) and t.seen or nil, member = is_id(t.member) and t.member or nil }
 	journal.trial = is_trial(t.trial) and t.trial or nil
+	journal.clock_offset = is_number(t.clock_offset) and t.clock_offset or nil
+	journal.revived = t.revived and entries(t.revived, is_true, is_id) or nil
 	for key, fits in pairs(LISTS) do
 		journal[key] = entries(t[key], fits, is_number)
 		if not journal[key] then return nil end
@@ -237,6 +240,22 @@ function state.open(dir, o)
 	if self.unsupported then log.warn(self.unsupported) end
 	if self.denied then log.warn("this node's state is unknown: " .. self.denied .. AS_OWNER) end
 	return self
+end
+
+---Changes the stored journal for a command that holds no lock. It locks the directory only if there is something to
+---write, since `run` cannot start meanwhile.
+---@param dir string
+---@param change fun(journal: Journal)  may be called twice
+---@return true|nil, string?, Code?  "conflict" if another process holds the lock
+function state.amend(dir, change)
+	local preview = journal_of(state_file.read(dir .. "/journal.json") or {}) or assert(journal_of {})
+	local before = json.encode(preview)
+	change(preview)
+	if json.encode(preview) == before then return true end
+	local locked <close>, message, code = state.open(dir)
+	if not locked then return nil, message, code end
+	change(locked:journal())
+	return locked:save()
 end
 
 return state

@@ -36,6 +36,7 @@ local restart = later "reconcile.observe.restart"
 local rollcall = require "facts.rollcall"
 local standby = require "util.standby"
 local standing = require "standing.standing"
+local states = require "etcd.storage.state"
 local succession = require "standing.succession"
 local tables = require "util.tables"
 local told = require "etcd.overrides"
@@ -43,9 +44,9 @@ local twin = later "standing.twin"
 
 local look = {}
 
-local state_of = private() -- `clock_offset`, `doubted`, `foreign`, `leaderless_since`, `saw_quorum` and `refused_*`
+local state_of = private() -- `doubted`, `foreign`, `leaderless_since`, `saw_quorum` and `refused_*`
+local responses_of = private() -- by State, which outlasts a supervisor's runs; see journal.note_timers
 
-local CLOCK_JUMP = 5 -- seconds between two looks by which the clock was set, and not slewed
 local HEAD_START = 0.25 -- seconds that the members get to say all that a restart needs, before the provider is asked
 local DISK_MAX_AGE = 0.1 -- seconds after which a joining node inspects its data directory again within a pass
 local ELECTIONS = 5 -- election timeouts that a cluster which has lost its leader gets to find another
@@ -75,16 +76,6 @@ end
 
 -- Recording ---------------------------------------------------------------------------------------
 
--- Times in the journal move with the wall clock when somebody sets it, so that a grace stays as long.
-local function follow_clock(memory, record)
-	local offset = task.time() - task.now()
-	local jump = offset - (memory.clock_offset or offset)
-	memory.clock_offset = offset
-	if math.abs(jump) < CLOCK_JUMP then return end
-	for _, dead in pairs(record.dead_since) do dead.at = dead.at + jump end
-	for id, at in pairs(record.pending_since) do record.pending_since[id] = at + jump end
-end
-
 -- Whether a cluster without quorum may be about to elect a leader: in the first seconds of what this run
 -- sees of it.
 local function electing(run, f)
@@ -105,16 +96,26 @@ end
 
 local function update_journal(run, f)
 	local memory, record = state_of(run), run.state:journal()
-	follow_clock(memory, record)
 	if f.partial_list and f.partial_list.foreign then memory.foreign = f.cluster.id end
 	if f.cluster then memory.doubted = is_likely_foreign(run, f) and f.cluster.id end
 	if #f.clusters == 1 and f.clusters[1].id == memory.foreign then -- also once its members have stopped
 		journal.forget_foreign(record, f.clusters[1])
 	elseif #f.clusters ~= 1 or f.clusters[1].id ~= memory.doubted then
-		journal.note_dead(record, f.cluster, f.inventory, task.time())
-		journal.note_doubts(record, f)
-		journal.note_pending(record, f.cluster, f.now)
+		journal.note_timers(record, f, { now = task.time(), clock = task.now() }, responses_of(run.state))
 		journal.note_seen(record, f)
+	end
+end
+
+-- Every pass cancels the grace periods of the members that it saw alive. A command that records without holding the
+-- lock does so on disk too, in all of its runs.
+local function cancel_timers(run, f)
+	journal.note_alive(run.state:journal(), f)
+	local command = state_of(run.state)
+	command.records = command.records or run.records
+	if not (command.records and run.state.readonly) then return end
+	local ok, message, code = states.amend(run.state.dir, function(stored) journal.note_alive(stored, f) end)
+	if not ok and code ~= "conflict" and run.once("cancelled timers", message) then
+		log.warn("cannot cancel the grace period of a member that is alive: " .. message)
 	end
 end
 
@@ -319,6 +320,7 @@ local function pass(run)
 	local version = etcd_version.ask(run, f.data_dir)
 	local quick = restarts and restart.look(run, f, asking, version)
 	if quick then conclude.restart(f, quick) else full_pass(run, f, asking) end
+	cancel_timers(run, f)
 	if restarts then obtain_certificate(run, f) end -- the member list may name another host of this node
 	local guessed_from
 	f.me.etcd_version, guessed_from = version:join()

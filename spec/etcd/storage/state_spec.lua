@@ -65,7 +65,7 @@ describe("state", function()
 			local journal = state:journal()
 			journal.dead_since["255"] = { at = 1700000000.5, word = true }
 			table.insert(journal.asked_remove, { cluster_id = "7", member_id = "8" })
-			journal.seen = "9"
+			journal.seen, journal.revived, journal.clock_offset = "9", { ["6"] = true }, 12.5
 		end)
 		with(function(state)
 			assert.same({ name = "a", id = "18446744073709551615", n = 2379, peer_urls = {}, client_urls = {} }, state:recall "me")
@@ -74,6 +74,7 @@ describe("state", function()
 			assert.same({ { cluster_id = "7", member_id = "8" } }, state:journal().asked_remove)
 			assert.same({}, state:journal().clusters)
 			assert.equal("9", state:journal().seen)
+			assert.same({ { ["6"] = true }, 12.5 }, { state:journal().revived, state:journal().clock_offset })
 		end)
 	end)
 

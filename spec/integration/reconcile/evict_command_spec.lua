@@ -31,6 +31,22 @@ local function let_pass(w, name, seconds)
 	world.write(path, json.encode(journal))
 end
 
+local function has_timer(w, name)
+	return next(json.decode(world.read(w:machine(name).data .. ".state/journal.json")).dead_since) ~= nil
+end
+
+describe("every supervisor", function()
+	world.it("cancels the saved grace period of a member that responds again", function(w)
+		w.policy.decide = PATIENT.decide
+		kept.founded(w, "a b c")
+		w:kill "c"
+		w:list { "a", "b", { "c", state = "dead" } }
+		world.wait(function() return has_timer(w, "a") and has_timer(w, "b") end, 30, "both save a timer")
+		w:boot "c"
+		world.wait(function() return not has_timer(w, "a") and not has_timer(w, "b") end, 30, "both cancel it")
+	end)
+end)
+
 describe("evict", function()
 	world.it("removes both dead voters after scaling in, with a grace period that spans runs", function(w)
 		assert(fs.mkdir(w.root .. "/store"))
@@ -65,6 +81,33 @@ describe("evict", function()
 		w:must_get("c", "key", "value")
 		assert.matches("%.db", table.concat(fs.list(w.root .. "/store"), " "))
 		assert.matches("every member .* responds", evict(w, "c", 0))
+	end)
+
+	world.it("begins a grace period again after any command that writes has seen the member respond", function(w)
+		w:founded "a b c"
+		local function restart()
+			w:stop "a"
+			w:boot "a"
+			w:must_work "a"
+		end
+		local function finish() assert.equal(0, w:beside("a", "finish"):exit()) end
+		local function evict_without_provider()
+			world.write(w.root .. "/list.json", "{")
+			evict(w, "a", 0)
+		end
+		for _, observe in ipairs { finish, restart, evict_without_provider } do
+			w:stop "c"
+			w:must_put("a", "key", "value")
+			w:list { "a", "b", { "c", state = "dead" } }
+			assert.matches("grace period", evict(w, "a", 3, { "--timeout", "0", policy = PATIENT }))
+			let_pass(w, "a", 600)
+			w:boot "c"
+			w:converge "a b c"
+			w:beside("a", "status"):exit()
+			assert.is_true(has_timer(w, "a"))
+			observe()
+			assert.is_false(has_timer(w, "a"))
+		end
 	end)
 
 	world.it("removes a named member that the policy keeps, beside a supervisor", function(w)
