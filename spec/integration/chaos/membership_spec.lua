@@ -3,11 +3,11 @@
 local helper = require "spec.integration.chaos.helper"
 
 local SEEDS = {
-	"and replaces a voter whose etcd never started",
+	"and replaces a voter whose etcd never started, and one by a joiner whose clock is behind",
 	"after an adoption with data_dir = false and a reboot of all nodes",
 	"with data_dir = false, after a reboot that leaves only the marker",
-	"and scales in from five nodes to three with evict",
-	"with a static list",
+	"and scales in from five nodes to three with evict, which also works with a clock that is behind",
+	"with a static list, which lacks a node before and during its reboot",
 	"with data_dir = false, after an address is reused",
 }
 

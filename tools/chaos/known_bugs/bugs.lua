@@ -8,7 +8,7 @@
 ---@field patterns string[]  each must match the start of a printed note or violation, whose lines are joined by spaces
 ---@field step string?  the last step that is played, if other bugs end in the same violation
 
-local V0_3, V0_4, V0_5 = "536813d2", "72e3b77b", "3e816bb4"
+local V0_3, V0_4, V0_5, V0_6 = "536813d2", "72e3b77b", "3e816bb4", "245bbb58"
 
 ---@type KnownBug[]
 return {
@@ -130,6 +130,12 @@ return {
 		release = V0_5, settings = { SCENARIO = "membership", SEED = 10 },
 		step = "scale in",
 		patterns = { "invariant stuck: ", "dead advice .*%(scale in%).*only 3 of 5 voters are healthy" },
+	},
+	{
+		finds = "A grace period passes while the member responds, so it is evicted during a reboot.",
+		release = V0_6, settings = { SCENARIO = "membership", SEED = 5 },
+		step = "unlisted reboot",
+		patterns = { "invariant ousted: " },
 	},
 	{
 		finds = "After a restore on one node only, the advice undoes the restore.",

@@ -16,11 +16,11 @@ local act, between, one_in = generator.act, generator.between, generator.one_in
 
 -- The list part names the steps. `maybe` has the fields that are left to chance.
 local DEPLOYMENTS = {
-	{ "random faults", "failed launch", ec2 = true, no_finish = true },
+	{ "random faults", "failed launch", "slow joiner clock", ec2 = true, no_finish = true },
 	{ "adopt", "reboot all", "random faults", "reuse an address", hidden = true, maybe = { "ec2", "no_finish" } },
 	{ "bootstrap", "reboot all", "random faults", hidden = true, marker = true, maybe = { "ec2" } },
-	{ "random faults", "scale in", size = 5, maybe = { "ec2", "no_finish" } },
-	{ "random faults" },
+	{ "random faults", "scale in", "slow timer clock", size = 5, maybe = { "ec2", "no_finish" } },
+	{ "random faults", "unlisted reboot" },
 	{ "adopt", "reuse an address", "random faults", hidden = true, ec2 = true, maybe = { "no_finish" } },
 }
 
@@ -62,6 +62,12 @@ local STEPS = {
 	["scale in"] = function(setup)
 		local remaining = setup.size // 2 + 1
 		return { lists.concat({ act("scale_in", remaining, { to = remaining }) }, interruption(remaining)) }
+	end,
+	["unlisted reboot"] = function(setup) return { { act("unlisted_reboot", setup.size) } } end,
+	["slow joiner clock"] = function(setup) return { { act("slow_clock", setup.size) } } end,
+	["slow timer clock"] = function(setup) -- after "scale in"; of two voters, none can be evicted
+		local remaining = setup.size // 2 + 1
+		return remaining > 2 and { { act("slow_clock", remaining, { timer = true }) } } or {}
 	end,
 	["random faults"] = function(setup)
 		local boots, faults = setup.schedule[1], {}

@@ -3,12 +3,14 @@
 -- SPDX-License-Identifier: MIT
 local cluster = require "spec.integration.cluster"
 local fleet = require "tools.chaos.fleet"
+local grace = require "tools.chaos.scenarios.membership.grace"
 local json = require "core.json"
 local operator = require "tools.chaos.scenarios.membership.operator"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
-local acts = { adopt = operator.adopt, reboot = operator.reboot, evict = operator.evict, scale_in = operator.scale_in }
+local acts = { adopt = operator.adopt, reboot = operator.reboot, evict = operator.evict, scale_in = operator.scale_in,
+	unlisted_reboot = grace.unlisted_reboot, slow_clock = grace.slow_clock }
 local conditions = {}
 
 ---(waits) Returns the member of a node, if that is a voter.

@@ -55,6 +55,8 @@ generator.FIELDS = {
 	adopt = function() return {} end,
 	reboot = function() return {} end,
 	evict = function() return {} end,
+	unlisted_reboot = function() return {} end,
+	slow_clock = function() return { hours = math.random(12) } end,
 	scale_in = function() return { everywhere = one_in(2), listed = not one_in(3) } end,
 }
 

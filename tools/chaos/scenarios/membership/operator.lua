@@ -80,6 +80,13 @@ local function evict(trial, node, ...)
 	return run
 end
 
+---(waits) Runs `evict` for one attempt, as a timer may.
+---@param trial MembershipTrial
+---@param node MembershipNode
+function operator.evict_once(trial, node)
+	evict(trial, node, "--timeout", "0")
+end
+
 ---Starts `evict` on a node that has power. With `act.member`, it names the live node in that slot by mistake.
 ---@param trial MembershipTrial
 ---@param node MembershipNode
@@ -150,7 +157,8 @@ function operator.follow_advice(trial)
 end
 
 local function run_timer(trial, node)
-	while not trial.fleet:is_converged(trial.slots) do
+	local step = #trial.played
+	while #trial.played == step and not trial.fleet:is_converged(trial.slots) do
 		if fleet.running(node) then evict(trial, node) end
 		task.sleep(TIMER_INTERVAL)
 	end

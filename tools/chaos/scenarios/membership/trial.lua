@@ -20,6 +20,7 @@ local CONDITION_TIMEOUT = 12 -- seconds until an act that waits for a condition 
 ---@field slot integer
 ---@field off_until number  infinite before its first boot, and while an act works on its disk
 ---@field gone boolean?  it was terminated
+---@field since integer?  when, if the provider reports that
 ---@field has_successor boolean?  it is being replaced launch-first
 ---@field leaving boolean?  the provider reports that
 ---@field untagged boolean?  it was terminated, and the provider finds it only by its ID
@@ -197,7 +198,7 @@ end
 function Trial:instances()
 	local list = json.list {}
 	local function add(node, state)
-		table.insert(list, { id = node.name, name = node.name, state = state,
+		table.insert(list, { id = node.name, name = node.name, state = state, since = node.since,
 			address = not (self.setup.ec2 and state == "dead") and node.address or nil,
 			tags = not node.untagged and { group = "etcd" } or nil })
 	end
@@ -208,11 +209,11 @@ function Trial:instances()
 end
 
 ---@param instances table[]
----@param options {complete: boolean}
+---@param options {complete: boolean, lag: number?}
 ---@return string  the content of a node's list file
 function Trial:encode(instances, options)
 	return json.encode { instances = instances, desired = self.desired or self.listed, complete = options.complete,
-		lag = generator.LAG, gone = self.setup.ec2 and "unknown" or "dead",
+		lag = options.lag or generator.LAG, gone = self.setup.ec2 and "unknown" or "dead",
 		forgotten = self.setup.ec2 and self.forgotten or nil }
 end
 
