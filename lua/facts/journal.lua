@@ -126,9 +126,9 @@ end
 ---@param responded table<Id, number>  when each member last responded to this process, on the monotonic clock; updated
 function journal.note_timers(kept, f, time, responded)
 	local offset = time.now - time.clock
-	if not kept.clock_offset then -- releases up to 0.6.0 saved none, and kept the timer of a member that responded
+	-- An earlier process may have run on another host, with another monotonic clock. That must not shorten a timer.
+	if not kept.clock_offset or not next(responded) and offset <= kept.clock_offset - CLOCK_JUMP then
 		kept.clock_offset = offset
-		for _, entry in pairs(kept.dead_since) do entry.at = time.now end
 	end
 	follow_clock(kept, offset)
 	journal.note_dead(kept, f.cluster, f.inventory, time.now)

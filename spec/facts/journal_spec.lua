@@ -119,9 +119,15 @@ describe("a grace period", function()
 		assert.same({ 0, 0, 7 }, { elapsed(500, f), elapsed(10, f, 520), elapsed(17, f, 520) })
 	end)
 
-	it("begins again once if 0.6.0 saved it", function()
-		kept.dead_since[C] = { at = 1, word = false }
-		assert.same({ 0, 7 }, { elapsed(1, absent "ab"), elapsed(8, absent "ab") })
+	it("is not shortened when the disk moves to a host with a longer uptime", function()
+		assert.equal(0, elapsed(10, absent "ab"))
+		responded = {}
+		assert.equal(5, elapsed(90015, absent "ab", -90000))
+	end)
+
+	it("continues if 0.6.0 saved it", function()
+		kept.dead_since[C] = { at = NOW - 30, word = false }
+		assert.same({ 31, 38 }, { elapsed(1, absent "ab"), elapsed(8, absent "ab") })
 	end)
 
 	it("leaves the journal of a healthy cluster unchanged", function()
