@@ -13,8 +13,9 @@ local rest = require "sdk.rest"
 local TRUE = { ["1"] = true, t = true, ["true"] = true }
 
 -- The agent's URL.  Consul's own variable has no scheme as a rule, so `address` need not have one either.
--- As in Consul's client, either https:// or CONSUL_HTTP_SSL turns TLS on, and neither turns it off.
+-- A scheme in the policy is final. Otherwise, as in Consul's client, either https:// or CONSUL_HTTP_SSL turns TLS on.
 local function agent(given)
+	if given and given:find "^https?://" then return given end
 	local address = given or os.getenv "CONSUL_HTTP_ADDR"
 	if not address or address == "" then address = "127.0.0.1:8500" end
 	local tls = address:find "^https://" or TRUE[(os.getenv "CONSUL_HTTP_SSL" or ""):lower()]

@@ -63,9 +63,9 @@ describe("where a provider asks:", function()
 		end
 	end)
 
-	it("Consul's `address` over HTTPS if CONSUL_HTTP_SSL is set, and its `endpoint` as written", function()
-		for option, scheme in pairs { address = "^https:", endpoint = "^http:" } do
-			local function make() return consul.service { "etcd", [option] = "http://127.0.0.1:8500" } end
+	it("Consul's `address` over HTTPS if CONSUL_HTTP_SSL is set, unless it has a scheme", function()
+		for address, scheme in pairs { ["127.0.0.1:8500"] = "^https:", ["http://127.0.0.1:8500"] = "^http:" } do
+			local function make() return consul.service { "etcd", address = address } end
 			assert.matches(scheme, first(make, { CONSUL_HTTP_SSL = "true" }).url)
 		end
 	end)
