@@ -76,7 +76,10 @@ function member_addresses.guess(policy, inventory)
 	for _, instance in ipairs(inventory.instances) do
 		local variants = instance.state == "live" and identity.variants(policy, inventory, instance) or {}
 		for _, variant in ipairs(variants) do
-			for kind, advice in pairs(variant.peer_url ~= variants[1].peer_url and instance.address_advice or {}) do
+			local host = assert(net.url(variants[1].peer_url)).host
+			local replaced = variant.peer_url ~= variants[1].peer_url
+				and not tables.any(variant.addresses, function(address) return address == host end)
+			for kind, advice in pairs(replaced and instance.address_advice or {}) do
 				local first, other = variants[1].addresses[kind], variant.addresses[kind]
 				if first ~= other then
 					return ("instance %s has no primary address, so the choice of %s rather than %s for a new member is a "

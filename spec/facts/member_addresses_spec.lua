@@ -71,9 +71,11 @@ describe("member_addresses.retain", function()
 end)
 
 describe("member_addresses.guess", function()
-	for address, warns in pairs { private_v4 = true, ["10.0.0.0/8"] = true, ["10.2.0.0/16"] = false, hostname = false } do
+	for address, warns in pairs { private_v4 = true, ["10.0.0.0/8"] = true, ["10.2.0.0/16"] = false, hostname = false,
+		["10.2.0.0/15"] = false } do
 		it(("%s with etcd.address = %s"):format(warns and "warns" or "is silent", address), function()
 			local guessed = instance("a", "10.1.0.1", "10.2.0.1")
+			guessed.addresses.public_v4 = "10.3.0.1"
 			assert.is_nil(member_addresses.guess(derived({ guessed }, address)))
 			guessed.address_advice = { private_v4 = "set `network`" }
 			local warning = member_addresses.guess(derived({ guessed }, address))
