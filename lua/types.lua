@@ -543,6 +543,7 @@ function Permit:take(action) end
 ---@field last_good LastGood?  set if this policy only repeats that launch
 ---@field plaintext string?    the warning about ignored TLS settings, which forbids a bootstrap
 ---@field default_output boolean?  neither the file nor --output names an output
+---@field checksum string?    of the policy file and its arguments
 ---@field inherits boolean?    it uses `inherited.etcd`, so etcd has settings in its own environment
 ---@field args table?          the --set values and arguments that it was loaded with
 ---@field search string[]?     the --path directories that it was loaded with

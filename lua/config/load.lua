@@ -2,6 +2,7 @@
 -- nil, message, "usage", and the message names the file, the line and the key.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
+local crypto = require "core.crypto"
 local guarded = require "util.guarded"
 local holes = require "util.holes"
 local ineffective = require "config.ineffective"
@@ -97,6 +98,16 @@ local function warn_of_duplicates(warnings)
 	end
 end
 
+-- Shows that a policy was edited. It is too short to confirm a guess at a password in the policy.
+local function checksum(text, args)
+	local settings = {}
+	for key, value in pairs(args) do
+		if type(value) ~= "table" then table.insert(settings, ("%s=%s"):format(key, value)) end
+	end
+	table.sort(settings)
+	return crypto.hex(crypto.sha256(text .. table.concat(settings, "\n"))):sub(1, 4)
+end
+
 ---@param path string
 ---@param options {path: string[]?, args: table?, output: table?, allow_io: boolean?, [string]: any}?
 ---@return Policy|nil, string?, Code?
@@ -118,6 +129,7 @@ function policy.load(path, options)
 	if not fine then return told(path, result, options.args or {}) end
 	fine, result = task.pure(what, PATIENCE, validate.policy, path, result, options) -- it runs templates of the user's
 	if fine then result.inherits = rawget(globals, "inherited") ~= nil end
+	if fine then result.checksum = checksum(text, options.args or {}) end
 	if fine and not standby.is(result) then messages[#messages + 1] = member_errors[1] end
 	if fine and not messages[1] then
 		for _, hole in ipairs(nil_entries()) do table.insert(result.warnings, "a list ends early, because " .. hole) end

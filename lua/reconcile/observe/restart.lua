@@ -17,6 +17,7 @@ local probing = require "standing.probing"
 local restart = {}
 
 local LOCAL = 1 -- seconds within which a list on this machine is read, unless its disk hangs
+local EDITED = 3 -- seconds for a cloud's list after an edit of the policy, which may select another network
 
 -- (waits) Whether a member's address is not this machine's any more.
 local function has_moved(run, member, mine)
@@ -102,7 +103,9 @@ end
 ---@return {me: Me, probes: table<string, Probe>}?
 function restart.look(run, f, asking, version)
 	local data, lists = f.data_dir, {}
-	local mine = eligible(run, data) and same_me(run, data, asking)
+	local known = eligible(run, data) and me.remembered(run, data)
+	if known and known.trails and known.policy ~= run.policy.checksum then machines.await(run, asking, EDITED) end
+	local mine = known and same_me(run, data, asking)
 	if not mine then return nil end
 	local o = probing.connection(run, probes.targets(run, { me = mine, data_dir = data }, true))
 	o.timeout = o.connect_timeout
