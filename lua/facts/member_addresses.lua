@@ -1,13 +1,15 @@
 -- Keeps each instance at the address that its member uses, whichever address the provider prefers. Pure.
 --
 -- Invariant: an instance gets an address that its member does not use only if it no longer has the member's address,
--- or if the policy excludes that address.
+-- or if the policy excludes that address. An instance without a member follows the others to their network.
 -- SPDX-License-Identifier: MIT
 local identity = require "facts.identity"
 local net = require "core.net"
 local tables = require "util.tables"
 
 local member_addresses = {}
+
+local LONGEST_PREFIX = { [4] = 24, [6] = 64 } -- addresses that share more bits count as one network
 
 ---@alias Advertised {name: string?, peer_urls: string[], client_urls: string[]?}
 
@@ -27,43 +29,81 @@ function member_addresses.hosts(members)
 	return hosts
 end
 
--- Behind a host name, the variants differ in the address that etcd listens on.
-local function score(variant, hosts)
-	local host = assert(net.url(variant.peer_url)).host
-	local listens = not net.address(host) and (variant.addresses.private_v4 or variant.addresses.private_v6)
-	return (hosts[host] and 2 or 0) + (hosts[listens] and 1 or 0)
+local function host_of(instance)
+	return assert(net.url(instance.peer_url)).host
 end
 
-local function best(variants, hosts)
-	local chosen = variants[1]
+-- Behind a host name, the variants differ in the address that etcd listens on.
+local function score(variant, hosts, resolved)
+	local host = host_of(variant)
+	local listens = not net.address(host) and (variant.addresses.private_v4 or variant.addresses.private_v6)
+	return (hosts[host] and 4 or 0) + (tables.contains(resolved[host], listens) and 2 or 0) + (hosts[listens] and 1 or 0)
+end
+
+-- Returns the first of the variants with the most evidence, or nil if there is none.
+local function in_use(variants, hosts, resolved)
+	local chosen, best = nil, 0
 	for _, variant in ipairs(variants) do
-		if score(variant, hosts) > score(chosen, hosts) then chosen = variant end
+		local points = score(variant, hosts, resolved)
+		if points > best then chosen, best = variant, points end
 	end
 	return chosen
 end
 
--- A floating address can be on one instance and belong to the member of another, so a name counts first.
-local function members_of(variants, inventory, members)
-	local named = tables.filter(members, function(member) return tables.find(variants, "etcd_name", member.name) end)
-	return named[1] and named
-		or tables.filter(members, function(member) return not tables.find(inventory.instances, "etcd_name", member.name) end)
+-- Returns the widest CIDR that has the address `used` but not `preferred`, or false if they are in one network.
+local function network_apart(used, preferred)
+	local _, family = net.address(used)
+	for bits = 1, LONGEST_PREFIX[family] or 0 do
+		if not net.inside(preferred, used .. "/" .. bits) then return used .. "/" .. bits end
+	end
+	return false
 end
 
----Gives each instance that has other addresses the best one that its member uses, or else the provider's choice.
+-- If every member is on a secondary network, firewalls and certificates may permit only that one.
+local function beside_members(variants, networks)
+	for _, variant in ipairs(variants) do
+		local function excludes(network) return not (network and net.inside(host_of(variant), network)) end
+		if not tables.any(networks, excludes) then return variant end
+	end
+	return variants[1]
+end
+
+---Returns the members that may run on an instance: those with its name, or else those with no listed instance's name.
+---A floating address can be on one instance and belong to the member of another, so addresses do not count.
+---@param variants Instance[]
+---@param inventory Inventory
+---@param members Advertised[]
+---@return Advertised[], boolean by_name
+function member_addresses.members_of(variants, inventory, members)
+	local named = tables.filter(members, function(member) return tables.find(variants, "etcd_name", member.name) end)
+	if named[1] then return named, true end
+	local function is_unmatched(member) return not tables.find(inventory.instances, "etcd_name", member.name) end
+	return tables.filter(members, is_unmatched), false
+end
+
+---Gives each instance that has other addresses the best one that its member uses.
 ---@param policy Policy
 ---@param inventory Inventory
 ---@param members Advertised[]
 ---@param own table<string, true>?  the hosts that this node uses; by default, `members` show them
+---@param resolved table<string, string[]>?  the addresses of the host names in the instances' URLs
 ---@return boolean changed
-function member_addresses.retain(policy, inventory, members, own)
-	local changed = false
+function member_addresses.retain(policy, inventory, members, own, resolved)
+	local changed, networks, memberless = false, {}, {}
 	for _, instance in ipairs(inventory.instances) do
 		local variants = identity.variants(policy, inventory, instance)
-		if variants[1] then
-			local hosts = instance.id == inventory.self and own
-				or member_addresses.hosts(members_of(variants, inventory, members))
-			changed = identity.adopt(instance, best(variants, hosts)) or changed
+		local used = variants[1] and in_use(variants, instance.id == inventory.self and own
+			or member_addresses.hosts((member_addresses.members_of(variants, inventory, members))), resolved or {})
+		if used then
+			table.insert(networks, network_apart(host_of(used), host_of(variants[1])))
+			changed = identity.adopt(instance, used) or changed
+		elseif variants[1] then
+			table.insert(memberless, instance)
 		end
+	end
+	for _, instance in ipairs(memberless) do
+		local variant = beside_members(identity.variants(policy, inventory, instance), networks)
+		changed = variant and identity.adopt(instance, variant) or changed
 	end
 	return changed
 end
@@ -76,7 +116,7 @@ function member_addresses.guess(policy, inventory)
 	for _, instance in ipairs(inventory.instances) do
 		local variants = instance.state == "live" and identity.variants(policy, inventory, instance) or {}
 		for _, variant in ipairs(variants) do
-			local host = assert(net.url(variants[1].peer_url)).host
+			local host = host_of(variants[1])
 			local replaced = variant.peer_url ~= variants[1].peer_url
 				and not tables.any(variant.addresses, function(address) return address == host end)
 			for kind, advice in pairs(replaced and instance.address_advice or {}) do

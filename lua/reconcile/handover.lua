@@ -9,6 +9,7 @@ local claims = later "etcd.storage.claims"
 local datadir = require "etcd.storage.datadir"
 local generated_job = later "launch.generated_job"
 local net = require "core.net"
+local discovery = require "reconcile.observe.discovery"
 local identity = require "facts.identity"
 local journals = require "facts.journal"
 local launches = later "launch.launches"
@@ -17,6 +18,7 @@ local origin = later "standing.origin"
 local output = require "launch.output"
 local pending = later "launch.pending"
 local program = later "launch.program"
+local multihomed = require "reconcile.observe.multihomed"
 local redaction = later "launch.redaction"
 local succession = require "standing.succession"
 local tables = require "util.tables"
@@ -65,6 +67,8 @@ local function remember(run, f, made, outputs)
 		own = me.own, token = me.token, on_interface = identity.is_local(me.address),
 		wanted = f.inventory and type(address) == "string" and address or me.wanted, -- another word means another address
 		trails = f.inventory and f.inventory.lag > 0 or not f.inventory and me.trails or nil,
+		former = multihomed.former_address(run, me),
+		policy = discovery.last(run) and run.policy.checksum or me.policy, -- with which the provider last responded
 	})
 	if made.cluster_id then
 		run.state:remember("members", { cluster_id = made.cluster_id, addresses = addresses(run, f, made) })

@@ -5,7 +5,7 @@ local inventory = require "sdk.inventory"
 local member_addresses = require "facts.member_addresses"
 local tables = require "util.tables"
 
-local FLOATING = "10.0.0.100"
+local FLOATING = "10.1.0.100"
 
 local function instance(id, ...)
 	return { id = id, addresses = { private_v4 = (...), hostname = id .. ".test" }, other_addresses = { private_v4 = { ... } } }
@@ -35,18 +35,39 @@ describe("member_addresses.retain", function()
 				if i == holder then table.insert(own, FLOATING) end
 				instances[i] = instance("n" .. i, table.unpack(own))
 				members[i] = i < 4 and member(i == 3 and "renamed" or "n" .. i, address) or nil
-				expected[i] = members[i] and tables.contains(own, address) and address or own[1]
+				expected[i] = members[i] and tables.contains(own, address) and address or nil
 			end
 			local policy, list = derived(instances)
 			member_addresses.retain(policy, list, members)
 			assert.is_false(member_addresses.retain(policy, list, members))
 			for i, one in ipairs(list.instances) do
-				assert.same({ expected[i], ("http://%s:2379"):format(expected[i]) }, { one.addresses.private_v4, one.client_url },
-					"seed " .. seed)
+				local address = one.addresses.private_v4
+				assert.is_true(address == expected[i] or not expected[i] and address ~= FLOATING, "seed " .. seed)
+				assert.equal(("http://%s:2379"):format(address), one.client_url)
 			end
 			member_addresses.retain(policy, list, {})
 			for i, one in ipairs(list.instances) do assert.same(instances[i].addresses, one.addresses) end
 		end
+	end)
+
+	for name, case in pairs {
+		["puts a new member on the secondary network of all the others"] = { "10.2.0.1", "10.2.0.2", is = "10.2.0.3" },
+		["gives a new member its primary address if another member has its own"] = { "10.2.0.1", "10.1.0.2", is = "10.1.0.3" },
+		["does not take alias addresses for a network"] = { "10.1.0.201", "10.1.0.202", is = "10.1.0.3" },
+	} do
+		it(name, function()
+			local instances = {}
+			for i = 1, 3 do instances[i] = instance("n" .. i, "10.1.0." .. i, "10.2.0." .. i, "10.1.0.20" .. i) end
+			local policy, list = derived(instances)
+			member_addresses.retain(policy, list, { member("n1", case[1]), member("n2", case[2]) })
+			assert.equal(case.is, list.instances[3].addresses.private_v4)
+		end)
+	end
+
+	it("gives registrars the address to which another member's host name resolves", function()
+		local policy, list = derived({ instance("a", "10.1.0.1"), instance("b", "10.1.0.2", "10.2.0.2") }, "hostname")
+		member_addresses.retain(policy, list, { member("b", "b.test") }, nil, { ["b.test"] = { "10.2.0.2" } })
+		assert.equal("10.2.0.2", list.instances[2].addresses.private_v4)
 	end)
 
 	local function spelled(one) return "ip-" .. one.addresses.private_v4:gsub("%.", "-") end

@@ -1,5 +1,5 @@
 -- Finds out which address the member of an instance uses, if the instance has several. The evidence is the member
--- lists of running etcds, or else this node's data, or else the backup that is being restored.
+-- lists of running etcds, or else this node's data, the marker, or the backup that is being restored.
 --
 -- A node without data ignores its own past unless a cluster responds, because the nodes of a bootstrap must all
 -- arrive at the same addresses.
@@ -20,8 +20,8 @@ local tables = require "util.tables"
 local multihomed = {}
 
 -- By state directory, which outlasts a supervisor's runs. `listed` has the members in the last pass's responses,
--- `restored` those of the backup, and `former` this node's member before it was removed for a rejoin.
-local state_of = private(function() return { listed = {}, restored = {}, former = {} } end)
+-- `marked` and `restored` those of the marker and the backup, and `own` this node's, even once it is removed.
+local state_of = private(function() return { listed = {}, restored = {}, own = {} } end)
 
 ---Returns whether any instance has other addresses.
 ---@param inventory Inventory?
@@ -37,22 +37,29 @@ end
 
 local function remembered_members(run, data)
 	local known, members = run.state:recall "members", {}
-	if not known or data.state == "empty" or (data.cluster_id or known.cluster_id) ~= known.cluster_id then return nil end
+	if not known or (data.cluster_id or known.cluster_id) ~= known.cluster_id then return nil end
 	for i, member in ipairs(known.addresses) do
 		members[i] = { name = member.name, peer_urls = { member.peer_url }, client_urls = { member.client_url } }
 	end
 	return members
 end
 
--- An empty node does not take another instance's member for its own: it may only hold that one's floating address.
-local function own_members(run, data, variants, members)
+local function known_members(run, data)
+	local state = state_of(run.state)
+	if state.listed[1] or data.unused then return state.listed end
+	if data.state == "empty" then return state.restored end
+	return remembered_members(run, data) or state.marked or stored_members(run, data)
+end
+
+-- An empty node does not take a deleted instance's member for its own: it may only hold that one's floating address.
+local function own_members(run, data, inventory, variants)
 	local state = state_of(run.state)
 	if data.member_id then
 		return { clusters.find(state.listed, data.member_id) or clusters.find(stored_members(run, data), data.member_id) }
 	end
-	local named = tables.filter(members, function(member) return tables.find(variants, "etcd_name", member.name) end)
-	if named[1] or not state.listed[1] then state.former = named end
-	return state.former[1] and state.former
+	local members, by_name = member_addresses.members_of(variants, inventory, known_members(run, data))
+	if by_name or not state.listed[1] then state.own = by_name and members or {} end
+	return state.own[1] and state.own
 		or tables.filter(members, function(member) return data.state ~= "empty" or (member.name or "") == "" end)
 end
 
@@ -61,21 +68,53 @@ local function changed_kind(before, now)
 	return before ~= now and tables.contains(check.address_keys, before) and tables.contains(check.address_keys, now)
 end
 
--- (waits) Returns the set of the hosts that this node's member uses or last used.
-local function own_hosts(run, data, variants, members)
-	local hosts, last = member_addresses.hosts(own_members(run, data, variants, members)), run.state:recall "me"
-	if last and (data.state ~= "empty" or state_of(run.state).listed[1] and last.id == variants[1].id) then
-		for _, host in pairs { last.address, last.own } do hosts[host] = true end
+-- Returns the set of the hosts that this node's member uses or last used.
+local function own_hosts(run, data, inventory, variants)
+	local hosts, last = member_addresses.hosts(own_members(run, data, inventory, variants)), run.state:recall "me"
+	if not last or data.state == "empty" and not (state_of(run.state).listed[1] and last.id == inventory.self) then
+		return hosts
 	end
-	if last and changed_kind(last.wanted, run.policy.etcd.address) then hosts = {} end
-	local name = assert(net.url(variants[1].peer_url)).host
-	if not net.address(name) then
-		local resolved = hostnames.resolve(run, { [name] = true })[name] or {}
-		for _, address in ipairs(tables.contains(resolved, last and last.own) and { last.own } or resolved) do
-			hosts[address] = true
-		end
+	if changed_kind(last.wanted, run.policy.etcd.address) then return { [net.url(variants[1].peer_url).host] = true } end
+	for _, variant in ipairs(hosts[last.former] and variants or {}) do
+		if net.url(variant.peer_url).host == last.former then return { [last.former] = true } end
 	end
+	for _, host in pairs { last.address, last.own } do hosts[host] = true end
 	return hosts
+end
+
+---Returns the address that this node has left, to be remembered with a start as `me`. Its member's peer URL may still
+---be there, and the node then returns when the policy and the provider permit that again.
+---@param run Run
+---@param me Me
+---@return string?
+function multihomed.former_address(run, me)
+	local last = run.state:recall "me" or {}
+	local former = identity.is_local(last.former) and last.former or last.address
+	return former ~= me.address and not changed_kind(last.wanted, run.policy.etcd.address) and former or nil
+end
+
+-- (waits)
+local function resolve_names(run, inventory)
+	local names = {}
+	for _, instance in ipairs(inventory.instances) do
+		local host = instance.other_addresses and instance.peer_url and net.url(instance.peer_url).host
+		if host and not net.address(host) then names[host] = true end
+	end
+	return hostnames.resolve(run, names)
+end
+
+local function report(run, inventory, preferred)
+	local state, mine = state_of(run.state), clusters.myself(inventory)
+	local guess = not state.warned and member_addresses.guess(run.policy, inventory)
+	if guess then
+		state.warned = true
+		log.warn(guess)
+	end
+	if run.acts and mine and preferred and preferred.peer_url ~= mine.peer_url and state.logged ~= mine.peer_url then
+		state.logged = mine.peer_url
+		log.info(("using the address %s instead of the provider's choice, %s, to match the existing members")
+			:format(net.url(mine.peer_url).host, net.url(preferred.peer_url).host))
+	end
 end
 
 ---(waits) Moves the instances to the addresses of their members, as far as those are known.
@@ -85,22 +124,11 @@ end
 ---@return boolean changed
 function multihomed.apply(run, inventory, data)
 	if not inventory or not multihomed.any(inventory) then return false end
-	local state, mine = state_of(run.state), clusters.myself(inventory)
-	local members = state.listed[1] and state.listed or data.state == "empty" and state.restored
-		or data.unused and {} or remembered_members(run, data) or stored_members(run, data)
+	local mine = clusters.myself(inventory)
 	local variants = mine and identity.variants(run.policy, inventory, mine) or {}
-	local changed = member_addresses.retain(run.policy, inventory, members,
-		variants[1] and own_hosts(run, data, variants, members))
-	local guess = not state.warned and member_addresses.guess(run.policy, inventory)
-	if guess then
-		state.warned = true
-		log.warn(guess)
-	end
-	if run.acts and mine and variants[1] and variants[1].peer_url ~= mine.peer_url and state.logged ~= mine.peer_url then
-		state.logged = mine.peer_url
-		log.info(("keeping this member's address %s, although a new member on this node would get %s")
-			:format(net.url(mine.peer_url).host, net.url(variants[1].peer_url).host))
-	end
+	local changed = member_addresses.retain(run.policy, inventory, known_members(run, data),
+		variants[1] and own_hosts(run, data, inventory, variants), resolve_names(run, inventory))
+	report(run, inventory, variants[1])
 	return changed
 end
 
@@ -116,7 +144,7 @@ end
 ---(waits) Learns the members' addresses from this pass's probes, and from the other addresses of the instances that did
 ---not respond. Without those, a new node would overlook a cluster that runs entirely on a second network.
 ---@param run Run
----@param f {inventory: Inventory?, probes: table<string, Probe>, data_dir: DataDir}
+---@param f {inventory: Inventory?, probes: table<string, Probe>, data_dir: DataDir, marker: Marker?}
 ---@return boolean changed  the instances must be probed again
 function multihomed.search(run, f)
 	if not multihomed.any(f.inventory) then return false end
@@ -133,7 +161,8 @@ function multihomed.search(run, f)
 			for _, member in ipairs(probe.members or {}) do table.insert(listed, member) end
 		end
 	end
-	state_of(run.state).listed = listed
+	local state = state_of(run.state)
+	state.listed, state.marked = listed, f.marker and f.marker.list or state.marked
 	return multihomed.apply(run, f.inventory, f.data_dir)
 end
 

@@ -95,6 +95,39 @@ busted.describe("a member on an instance with several addresses", function()
 		assert_unmoved(w, "c")
 	end)
 
+	world.it("follows an edited option of a cloud provider at a restart, and returns when that is undone", function(w)
+		w:founded "a b c"
+		local function restart(address, other)
+			w:list { { "a", address = address, others = other and { other } }, "b", "c", lag = 15 }
+			w:stop "a"
+			w:boot("a", { prelude = ("-- network: %s\n"):format(not other and address) })
+		end
+		for _ = 1, 2 do
+			restart(second(w, "a"), w:address "a")
+			w:must_put("a", "key", "value")
+			assert_unmoved(w, "a")
+			restart(second(w, "a"))
+			w:must_put("a-second", "key", "value")
+			-- On loopback, a node does not count an unlisted address as its own, so it has updated its peer URL.
+			world.succeed("etcdctl", "--endpoints", w:client "b", "member", "update",
+				world.succeed("etcdctl", "--endpoints", w:client "b", "member", "list"):match "(%x+), started, a,",
+				"--peer-urls", w:peer "a")
+		end
+	end)
+
+	world.it("finds its address in the marker if its data is hidden and its state is lost", function(w)
+		own_state_dirs(w)
+		w.policy.marker = ("file { path = %q }"):format(w.root .. "/marker.json")
+		w:founded "a"
+		succeed(w, "a", "finish")
+		w:stop "a"
+		lose_state(w, "a")
+		w:wipe "a" -- or the node would find the directory in which it last ran
+		prefer_second(w, "a")
+		succeed(w, "a", "run", { "--no-exec", etcd = { data_dir = "false" }, policy = { found = '"refused"' } })
+		assert_unmoved(w, "a")
+	end)
+
 	for _, automatic in ipairs { false, true } do
 		world.it(("keeps its address through %s restore"):format(automatic and "an automatic" or "a manual"), function(w)
 			w.policy.backup = ("{ to = directory { path = %q }, restore = %s }"):format(w.root .. "/store", automatic and '"auto"' or nil)
