@@ -50,22 +50,23 @@ local function in_use(variants, hosts, resolved)
 	return chosen
 end
 
--- Returns the widest CIDR that has the address `used` but not `preferred`, or false if they are in one network.
-local function network_apart(used, preferred)
-	local _, family = net.address(used)
-	for bits = 1, LONGEST_PREFIX[family] or 0 do
-		if not net.inside(preferred, used .. "/" .. bits) then return used .. "/" .. bits end
-	end
-	return false
+-- Returns the length of the prefix that an address shares with a host, and whether they count as one network.
+local function common_bits(address, host)
+	local _, family = net.address(address)
+	local bits, longest = 0, LONGEST_PREFIX[family] or 0
+	while bits < longest and net.inside(host, address .. "/" .. bits + 1) do bits = bits + 1 end
+	return bits, bits == longest
 end
 
--- If every member is on a secondary network, firewalls and certificates may permit only that one.
-local function beside_members(variants, networks)
+-- Returns the first of the variants that are nearest to all of these hosts.
+local function nearest(variants, hosts)
+	local chosen, best = nil, -1
 	for _, variant in ipairs(variants) do
-		local function excludes(network) return not (network and net.inside(host_of(variant), network)) end
-		if not tables.any(networks, excludes) then return variant end
+		local least = math.maxinteger
+		for host in pairs(hosts) do least = math.min(least, (common_bits(host_of(variant), host))) end
+		if least > best then chosen, best = variant, least end
 	end
-	return variants[1]
+	return chosen
 end
 
 ---Returns the members that may run on an instance: those with its name, or else those with no listed instance's name.
@@ -89,20 +90,23 @@ end
 ---@param resolved table<string, string[]>?  the addresses of the host names in the instances' URLs
 ---@return boolean changed
 function member_addresses.retain(policy, inventory, members, own, resolved)
-	local changed, networks, memberless = false, {}, {}
+	local changed, memberless, on_primary, on_secondary = false, {}, false, false
 	for _, instance in ipairs(inventory.instances) do
 		local variants = identity.variants(policy, inventory, instance)
 		local used = variants[1] and in_use(variants, instance.id == inventory.self and own
 			or member_addresses.hosts((member_addresses.members_of(variants, inventory, members))), resolved or {})
 		if used then
-			table.insert(networks, network_apart(host_of(used), host_of(variants[1])))
+			local _, same_network = common_bits(host_of(used), host_of(variants[1]))
+			if same_network then on_primary = true else on_secondary = true end
 			changed = identity.adopt(instance, used) or changed
 		elseif variants[1] then
 			table.insert(memberless, instance)
 		end
 	end
+	-- If the members are on a secondary network, firewalls and certificates may permit only that one.
+	local hosts = on_secondary and not on_primary and member_addresses.hosts(members) or {}
 	for _, instance in ipairs(memberless) do
-		local variant = beside_members(identity.variants(policy, inventory, instance), networks)
+		local variant = nearest(identity.variants(policy, inventory, instance), hosts)
 		changed = variant and identity.adopt(instance, variant) or changed
 	end
 	return changed

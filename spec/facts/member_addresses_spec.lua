@@ -53,11 +53,14 @@ describe("member_addresses.retain", function()
 	for name, case in pairs {
 		["puts a new member on the secondary network of all the others"] = { "10.2.0.1", "10.2.0.2", is = "10.2.0.3" },
 		["gives a new member its primary address if another member has its own"] = { "10.2.0.1", "10.1.0.2", is = "10.1.0.3" },
+		["does not follow one member away from a node with a single address"] =
+			{ "10.2.0.1", "10.1.0.2", single = true, is = "10.1.0.3" },
 		["does not take alias addresses for a network"] = { "10.1.0.201", "10.1.0.202", is = "10.1.0.3" },
 	} do
 		it(name, function()
 			local instances = {}
-			for i = 1, 3 do instances[i] = instance("n" .. i, "10.1.0." .. i, "10.2.0." .. i, "10.1.0.20" .. i) end
+			for i = 1, 3 do instances[i] = instance("n" .. i, "10.1.0." .. i, "10.3.0." .. i, "10.2.0." .. i, "10.1.0.20" .. i) end
+			if case.single then instances[2].other_addresses = nil end
 			local policy, list = derived(instances)
 			member_addresses.retain(policy, list, { member("n1", case[1]), member("n2", case[2]) })
 			assert.equal(case.is, list.instances[3].addresses.private_v4)

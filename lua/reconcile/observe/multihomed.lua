@@ -68,15 +68,19 @@ local function changed_kind(before, now)
 	return before ~= now and tables.contains(check.address_keys, before) and tables.contains(check.address_keys, now)
 end
 
--- Returns the set of the hosts that this node's member uses or last used.
+-- Returns the set of the hosts that this node's member uses or last used. Its peer URL alone counts if the node has
+-- served clients there; otherwise it may be on a separate peer network.
 local function own_hosts(run, data, inventory, variants)
-	local hosts, last = member_addresses.hosts(own_members(run, data, inventory, variants)), run.state:recall "me"
+	local members, last = own_members(run, data, inventory, variants), run.state:recall "me"
+	local hosts = member_addresses.hosts(members)
 	if not last or data.state == "empty" and not (state_of(run.state).listed[1] and last.id == inventory.self) then
 		return hosts
 	end
 	if changed_kind(last.wanted, run.policy.etcd.address) then return { [net.url(variants[1].peer_url).host] = true } end
-	for _, variant in ipairs(hosts[last.former] and variants or {}) do
-		if net.url(variant.peer_url).host == last.former then return { [last.former] = true } end
+	for _, variant in ipairs(members[1] and variants or {}) do
+		local host = net.url(variant.peer_url).host
+		local ran_there = net.address(host) and (host == last.address or host == last.former)
+		if ran_there and tables.contains(members[1].peer_urls, variant.peer_url) then return { [host] = true } end
 	end
 	for _, host in pairs { last.address, last.own } do hosts[host] = true end
 	return hosts
