@@ -17,7 +17,6 @@ local probing = require "standing.probing"
 local restart = {}
 
 local LOCAL = 1 -- seconds within which a list on this machine is read, unless its disk hangs
-local EDITED = 3 -- seconds for a cloud's list after an edit of the policy, which may select another network
 
 -- (waits) Whether a member's address is not this machine's any more.
 local function has_moved(run, member, mine)
@@ -50,6 +49,7 @@ end
 local function same_me(run, data, asking)
 	local mine = me.remembered(run, data)
 	if mine and mine.wanted and mine.wanted ~= run.policy.etcd.address then return nil end
+	if mine and mine.trails and mine.policy ~= run.policy.checksum then return nil end -- it may select another network
 	local patience = mine and (not mine.on_interface and machines.PATIENCE or not mine.trails and LOCAL)
 	if patience then machines.await(run, asking, patience) end
 	local last = machines.last(run)
@@ -103,9 +103,7 @@ end
 ---@return {me: Me, probes: table<string, Probe>}?
 function restart.look(run, f, asking, version)
 	local data, lists = f.data_dir, {}
-	local known = eligible(run, data) and me.remembered(run, data)
-	if known and known.trails and known.policy ~= run.policy.checksum then machines.await(run, asking, EDITED) end
-	local mine = known and same_me(run, data, asking)
+	local mine = eligible(run, data) and same_me(run, data, asking)
 	if not mine then return nil end
 	local o = probing.connection(run, probes.targets(run, { me = mine, data_dir = data }, true))
 	o.timeout = o.connect_timeout
