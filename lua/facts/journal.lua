@@ -2,8 +2,8 @@
 -- dead, since when a learner has not started, and whose removal was asked for.  It helps, but proves nothing.  Pure;
 -- etcd/storage/state.lua keeps it on the disk.
 --
--- Invariant: a grace period contains no time at which this node saw the member alive, and begins no later than when it
--- next saw it gone. It is measured on the monotonic clock. docs/reference/safety.md has the limits.
+-- Invariant: a grace period begins no later than when this node saw the member gone, and contains no time at which the
+-- node saw it alive. Only a provider's backdated `since` can reach into an earlier run; see docs/reference/safety.md.
 -- SPDX-License-Identifier: MIT
 local alive = require "facts.liveness"
 local clusters = require "facts.clusters"
