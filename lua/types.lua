@@ -314,7 +314,7 @@
 ---@class Journal              this machine's memory over runs; a help, never a proof
 ---@field dead_since table<Id, {at: number, word: boolean, cleared: table<string, true>?}>  since when a member's machine is seen dead; by the provider's own word or by absence
 ---@field pending_since table<Id, number>  since when a learner that never started is seen
----@field revived table<Id, true>?  members seen alive after they were reported gone
+---@field revived table<Id, true>?  members that responded after they were reported gone
 ---@field clock_offset number?  the wall clock minus the monotonic clock, while a timer runs
 ---@field asked_remove {cluster_id: Id, member_id: Id, name: string?}[]
 ---@field clusters Id[]        clusters that this machine has been started for

@@ -3,7 +3,7 @@
 -- etcd/storage/state.lua keeps it on the disk.
 --
 -- Invariant: a grace period begins no later than when this node saw the member gone, and contains no time at which the
--- node saw it alive. Only a provider's backdated `since` can reach into an earlier run; see docs/reference/safety.md.
+-- node saw it alive. Only a provider's backdated `since` can reach further back; see docs/reference/safety.md.
 -- SPDX-License-Identifier: MIT
 local alive = require "facts.liveness"
 local clusters = require "facts.clusters"
@@ -21,7 +21,7 @@ function journal.new()
 	return { dead_since = {}, pending_since = {}, asked_remove = {}, clusters = {}, asides = {} }
 end
 
--- The provider was wrong about this member, so its time of death must not start the next grace period either.
+-- A response disproves the provider, so its time of death must not start the next grace period either.
 local function revive(kept, id)
 	if not kept.dead_since[id] then return end
 	kept.revived = kept.revived or {}
@@ -34,7 +34,7 @@ function journal.note_dead(kept, cluster, inventory, now)
 	if not cluster or not inventory then return end
 	local seen = {}
 	for _, member in ipairs(cluster.members) do
-		if alive.may_live(member, inventory) then revive(kept, member.id) end
+		if alive.may_live(member, inventory) then kept.dead_since[member.id] = nil end
 		local how = alive.dead(member, inventory, cluster)
 		local known = kept.dead_since[member.id]
 		if how and (not known or known.word ~= (how == "word")) then
@@ -70,7 +70,7 @@ function journal.note_alive(kept, f)
 	for id in pairs(responders(f)) do revive(kept, id) end
 	for _, cluster in ipairs(f.cluster and { f.cluster } or f.clusters) do
 		for _, member in ipairs(cluster.members) do
-			if f.inventory and alive.may_live(member, f.inventory) then revive(kept, member.id) end
+			if f.inventory and alive.may_live(member, f.inventory) then kept.dead_since[member.id] = nil end
 		end
 	end
 end
@@ -131,6 +131,7 @@ function journal.note_timers(kept, f, time, responded)
 		kept.clock_offset = offset
 	end
 	follow_clock(kept, offset)
+	journal.note_alive(kept, f) -- before a listing cancels the timer of a member that also responds
 	journal.note_dead(kept, f.cluster, f.inventory, time.now)
 	journal.note_doubts(kept, f)
 	journal.note_pending(kept, f.cluster, math.floor(time.now))

@@ -69,16 +69,18 @@ describe("a grace period", function()
 		["responds"] = function() return absent "abc" end,
 		["responds while the provider fails"] = function() return absent "abc", "inventory" end,
 		["responds without quorum"] = function() return absent "abc", "cluster" end,
+		["responds and is listed as alive"] = function() return listed("abc", "live") end,
 		["is listed as alive"] = function() return listed("ab", "live") end,
 		["is listed as alive without quorum"] = function() return listed("ab", "live"), "cluster" end,
 	} do
-		it("begins again after the member " .. sign .. ", whatever time the provider gives", function()
+		it("begins again after the member " .. sign, function()
 			assert.same({ 0, 9 }, { elapsed(1, absent "ab"), elapsed(10, absent "ab") })
 			local f, unknown = observe()
 			if unknown then f[unknown] = nil end
 			assert.is_nil(elapsed(20, f))
 			responded = {}
-			assert.same({ 0, 5 }, { elapsed(90, listed("ab", "dead", 1)), elapsed(95, listed("ab", "dead", 1)) })
+			local dead = listed("ab", "dead", sign:find "^responds" and 1 or 0) -- only a response disproves `since`
+			assert.same({ 0, 5 }, { elapsed(90, dead), elapsed(95, dead) })
 		end)
 	end
 

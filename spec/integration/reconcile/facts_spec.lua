@@ -12,7 +12,7 @@ local POLICY = { decide = "function(f) log.info('FACTS ' .. json.encode(f)) retu
 -- What differs from one look to the next, and says nothing of the world.
 local PASSING = { sent = true, at = true, read = true, same_since = true, clock = true, now = true, applied = true, version = true,
 	cluster_version = true, path = true, source = true, etcd_version = true, counts = true, db_size = true, raft_index = true,
-	db_size_in_use = true, revision = true }
+	db_size_in_use = true, revision = true, clock_offset = true }
 PASSING.serving = not tostring(world.etcd_version()):find "^3%.4" -- later versions do not respond in time without quorum
 
 -- A copy without it.  Without quorum an etcd says that it is not healthy, or from 3.5 on nothing in time.  Who leads is
