@@ -79,13 +79,13 @@ return {
 	{
 		name = "providers",
 		about = "the other providers, on vcsim, Keystone, Consul, Nomad, BIND and fakes",
-		needs = { deps = { "dns" }, go = { "vcsim", "metadata-mock" }, python = { "moto", "keystone" },
+		needs = { deps = { "dns" }, go = { "vcsim", "metadata-mock", "etcdutl" }, python = { "moto", "keystone" },
 			conda = { "consul", "nomad" } },
-		sources = { "lua/providers/", "lua/cloud/", "lua/sdk/" },
+		sources = { "lua/providers/", "lua/cloud/", "lua/sdk/", "lua/facts/", "lua/reconcile/observe/" },
 		specs = {
 			"integration/cloud/contract", "integration/cloud/clouds", "integration/cloud/vsphere",
 			"integration/cloud/vsphere_cluster", "integration/cloud/keystone", "integration/cloud/nomad",
-			"integration/cloud/consul", "integration/cloud/dns",
+			"integration/cloud/consul", "integration/cloud/dns", "integration/reconcile/multihomed",
 		},
 	},
 	{
