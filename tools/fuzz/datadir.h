@@ -122,6 +122,8 @@ static void preload(lua_State *L)
 	lua_setfield(L, -2, "core.etcd");
 	luaL_newlib(L, fs);
 	lua_setfield(L, -2, "core.fs");
+	luaL_getsubtable(L, -1, "core.net"); /* empty, unless the fuzzer has opened it */
+	lua_pop(L, 1);
 	lua_pop(L, 1);
 	luaL_requiref(L, "core.json", luaopen_core_json, 0);
 	luaL_requiref(L, "core.wal", luaopen_core_wal, 0);
