@@ -64,6 +64,14 @@ return {
 			"integration/operations/resize", "integration/tls/issued_certificates" },
 	},
 	{
+		name = "incidents",
+		about = "faults of a running node, and the advice for them, on etcd 3.4 to 3.7",
+		needs = { go = ETCD },
+		sources = { "lua/report/", "lua/cli/diagnose/", "lua/supervisor/", "lua/operations/", "lua/etcd/storage/",
+			"lua/reconcile/observe/", "src/gate/repair.c" },
+		specs = { "integration/incidents/" },
+	},
+	{
 		name = "aws",
 		about = "the rest of AWS on moto, with the CloudFormation, Terraform and cloud-init examples",
 		needs = { deps = { "deploy" }, go = { "etcdutl", "metadata-mock" }, python = { "moto" }, conda = { "opentofu" } },

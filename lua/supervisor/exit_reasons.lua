@@ -73,6 +73,8 @@ local RULES = {
 		"fatal error: fault" }, -- an access outside the mapped file
 	{ class = "data", "index out of range", "slice bounds out of range",
 		inside = { "/bbolt[./]", "/mvccpb%.", "/mvcc%.[bB]ytesTo" } },
+	-- One differing peer suffices, so an intact member gets this too.
+	{ class = "inconsistent", "found data inconsistency with peers" },
 	{ class = "members", status = 1, "member count is unequal", "PeerURLs: no match found", "couldn't find local name",
 		"has already been bootstrapped", "but missing from %-%-initial" },
 }
@@ -95,6 +97,8 @@ local ADVICE = {
 	version = "Reinstall the etcd version that wrote this node's data",
 	data = "This node's data is damaged. If the other members have quorum, run `etcd-bootstrap repair`, or "
 		.. "move `member/` out of DATA_DIR to rejoin",
+	inconsistent = "This does not show which member's data is wrong. Run `etcd-bootstrap repair` to compare the others. "
+		.. "If it refuses, see \"etcd finds a data inconsistency\" in docs/runbooks/damaged-data.md",
 	members = "--initial-cluster does not match the cluster's member list, and will be regenerated",
 }
 

@@ -1,5 +1,6 @@
 -- damage.lua - ways to damage the data of a stopped etcd, for the repair specs and the chaos test.
 -- SPDX-License-Identifier: MIT
+local cluster = require "spec.integration.cluster"
 local database = require "etcd.storage.database"
 local fs = require "core.fs"
 
@@ -78,6 +79,23 @@ end
 ---Flips a bit in the WAL records that hold a text.
 function damage.flip_wal(wal, text)
 	overwrite(last_segment(wal), text, function(at) return at, string.char(text:byte() ~ 16) end)
+end
+
+---Returns the paths of the files in a directory that have an extension, oldest first.
+function damage.files(dir, extension)
+	local paths = {}
+	for _, name in ipairs(assert(fs.list(dir))) do
+		if name:match "%.(%a+)$" == extension then table.insert(paths, dir .. "/" .. name) end
+	end
+	return paths
+end
+
+local padding
+
+---Adds 1 MB to the WAL of every member and nothing to the database, with a branch of a transaction that is not taken.
+function damage.pad_wal(client)
+	padding = padding or { failure = { { requestPut = { key = "eA==", value = ("AAAA"):rep(350000) } } } }
+	return cluster.call(client, "/v3/kv/txn", padding, nil, 20)
 end
 
 return damage

@@ -37,6 +37,7 @@ local CASES = {
 	{ 2, "panic: illegal v2store content [recovered]\n\tpanic: illegal v2store content\n\ngoroutine 1 [running]:\n", "version", "person" },
 	{ 1, fatal "detected disallowed custom content in v2store for stage --v2-deprecation=write-only", "version", "person" },
 	{ 1, fatal "error validating peerURLs {ClusterID:1}: member count is unequal", "members", "again" },
+	{ 1, fatal "8e9e05c52164694d found data inconsistency with peers", "inconsistent", "again" },
 	{ 2, "SIGQUIT: quit\nPC=0x4\n", "crash", "again" },
 	{ 3, "", "crash", "again" },
 	{ 0, "", "ended", "again" },
