@@ -1148,6 +1148,9 @@ function fs.realpath(path) end
 --- Free bytes on the file system of a path, without those reserved for root.
 ---@return integer|nil, string?, Code?
 function fs.available(path) end
+--- Free inodes on the file system of a path; math.maxinteger if it does not count them.
+---@return integer|nil, string?, Code?
+function fs.inodes(path) end
 --- Names in a directory, sorted, without . and ..
 ---@return string[]|nil, string?, Code?
 function fs.list(path) end

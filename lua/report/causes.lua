@@ -77,7 +77,7 @@ causes.TABLE = {
 		runbook = "guides/providers.md", severity = "warning", commands_only = true, in_tables = true,
 	},
 	["disk-full"] = {
-		meaning = "The volume of the data or WAL directory has less than 64 MB available.",
+		meaning = "The volume of the data or WAL directory has less than 64 MB or fewer than 8 inodes available.",
 		runbook = HOST, severity = "critical", external = true,
 		explains = LOCAL_MEMBER_DOWN,
 	},

@@ -11,6 +11,13 @@ end
 
 local root = shell "id -u" == "0"
 
+describe("fs.inodes", function()
+	it("is unlimited on a file system that does not count them", function()
+		assert.equal(math.maxinteger, fs.inodes "/proc")
+		assert.equal("missing", select(3, fs.inodes "/no/such/path"))
+	end)
+end)
+
 describe("fs.available", function()
 	it("returns the free bytes of a file system", function()
 		local df = assert(require "core.proc".run { "df", "-B1", "--output=avail", "/dev", timeout = 20 })

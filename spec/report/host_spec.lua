@@ -5,17 +5,18 @@ local fresh = require "spec.support.fresh"
 local problems = require "report.problems"
 
 describe("the inspection of the host", function()
-	local policy, available, f
+	local policy, available, inodes, f
 
 	before_each(function()
 		policy = { state_dir = "/v/state",
 			etcd = { data_dir = "/v/data", extra = {}, scheme = "http", peer_scheme = "http", client_port = 2379, peer_port = 2380 } }
 		available, f = function() return 1e9 end, build.facts("a", "abc")
+		inodes = math.maxinteger
 		f.me.address, f.me.peer_urls = "240.0.0.1", { "http://240.0.0.1:2380" }
 	end)
 
 	local function inspect(more)
-		local host = fresh("report.host", { ["core.fs"] = { available = available } })
+		local host = fresh("report.host", { ["core.fs"] = { available = available, inodes = function() return inodes end } })
 		return host.inspect(build.with({ policy = policy, facts = f, errors = {} }, more))
 	end
 
@@ -34,6 +35,14 @@ describe("the inspection of the host", function()
 		available = function() return 1e6 end
 		assert.equal("/v/data", inspect().full)
 		assert.equal("/v/data", inspect { errors = false, supervisor = { running = true } }.full)
+	end)
+
+	it("explains an exit for lack of space by the lack of inodes", function()
+		inodes = 1
+		local found = problems.of { host = inspect { ready = true }, supervisor = { running = true, state = "pause",
+			last_exit = { class = "disk-full", reason = "no space left on device", at = 1 } } }
+		assert.same({ 1, "disk-full" }, { #found, found[1].cause })
+		assert.matches("df -i /v/data", found[1].advice, 1, true)
 	end)
 
 	it("reports an inspection that raises, beside the results of the others", function()

@@ -405,6 +405,20 @@ static int fs_available(lua_State *L)
 	return 1;
 }
 
+/* fs.inodes(path) -> count | nil, message, code */
+static int fs_inodes(lua_State *L)
+{
+	const char *path = fs_check_path(L, 1);
+	struct statvfs st;
+
+	if (statvfs(path, &st) != 0)
+		return fail_errno(L, "count the free inodes of", path, errno);
+	/* A file system without a limit reports a total of 0, or -1 as the free count. */
+	bool limited = st.f_files > 0 && st.f_favail <= st.f_files && (lua_Integer)st.f_favail >= 0;
+	lua_pushinteger(L, limited ? (lua_Integer)st.f_favail : LUA_MAXINTEGER);
+	return 1;
+}
+
 /* fs.list(path) -> names | nil, message, code */
 static int fs_list(lua_State *L)
 {
@@ -532,6 +546,7 @@ int luaopen_core_fs(lua_State *L)
 		{ "create", fs_create },
 		{ "cwd", fs_cwd },
 		{ "fits", fs_fits },
+		{ "inodes", fs_inodes },
 		{ "list", fs_list },
 		{ "lock", fs_lock },
 		{ "locked", fs_locked },
