@@ -1085,9 +1085,10 @@ function crypto.bcrypt_matches(password, hash) end
 ---@param n integer bytes
 ---@return string
 function crypto.random(n) end
---- The first certificate of a PEM text.
+--- The first certificate of a PEM text. `lacks` is the first of "serverAuth" and "clientAuth" that its extended key
+--- usage excludes. The times are Unix times.
 ---@param pem string
----@return {subject: string, names: string[], not_before: integer, not_after: integer}|nil, string?, Code?  Unix times
+---@return {subject: string, names: string[], not_before: integer, not_after: integer, lacks: string?}|nil, string?, Code?
 function crypto.certificate(pem) end
 --- Whether a key, both PEM, is the one of the first certificate.
 ---@return boolean|nil, string?, Code?

@@ -37,7 +37,8 @@ local function is_confirmed(finding, f)
 	end)
 end
 
----Returns the findings that break connections now, and those that will. Each file appears once.
+---Returns the findings that break new connections now, and those that will. Each file appears once. Without facts,
+---it returns only what the files prove.
 ---@param files TlsFiles
 ---@param f Facts?
 ---@return TlsFinding[] invalid, TlsFinding[] expiring
@@ -46,7 +47,8 @@ function tls.faults(files, f)
 	for _, kind in ipairs { "invalid", "suspect", "expiring" } do
 		local explained = invalid[1]
 		for _, one in ipairs(files.findings) do
-			if one.kind == kind and not named[one.path] and (kind ~= "suspect" or not explained and is_confirmed(one, f)) then
+			local certain = one.kind ~= "suspect" or not explained and (one.proven or is_confirmed(one, f))
+			if one.kind == kind and not named[one.path] and certain then
 				named[one.path] = true
 				table.insert(kind == "expiring" and expiring or invalid, one)
 			end
@@ -68,8 +70,9 @@ local function describe(findings, renewal)
 		local remedy = one.remedy == "issue" and renewal and renewal_advice(renewal) or REMEDIES[one.remedy]
 		if not tables.contains(remedies, remedy) then table.insert(remedies, remedy) end
 	end
-	return (findings[1].kind == "suspect" and "this node's certificate is refused: " or "") .. table.concat(texts, "; "),
-		table.concat(remedies, ". ")
+	local effect = findings[1].proven and "this node's certificate is refused on new peer connections: "
+		or findings[1].kind == "suspect" and "this node's certificate is refused: " or ""
+	return effect .. table.concat(texts, "; "), table.concat(remedies, ". ")
 end
 
 ---Returns how a handshake of a probe failed. A closed connection alone is no evidence: a stopping etcd closes them too.

@@ -23,6 +23,7 @@ local tables = require "util.tables"
 
 ---@class TlsFinding
 ---@field kind "expiring"|"invalid"|"suspect"  a suspect file is a fault only if handshakes fail on `port`
+---@field proven boolean?  of a suspect file: new peer connections will fail, so it is a fault already
 ---@field path string
 ---@field text string
 ---@field remedy "renew"|"chain"|"ca"|"issue"|"clock"|"restore"|"reissue"|"regenerate"
@@ -65,7 +66,8 @@ local function key_pairs(policy, launch, me)
 		local secure = policy.etcd[prefix .. "scheme"] == "https"
 		local ca = secure and file(prefix .. "ca") or nil
 		if secure then
-			table.insert(list, { port = port, url = url, ca = ca, cert = file(prefix .. "cert"), key = file(prefix .. "key") })
+			table.insert(list, { port = port, url = url, ca = ca, cert = file(prefix .. "cert"), key = file(prefix .. "key"),
+				serves_peers = port == "peer" and not tls.issue })
 		end
 		if secure and port == "client" and tls.probe_cert then
 			table.insert(list, { port = port, ca = ca, cert = file "probe_cert", key = file "probe_key" })
@@ -74,7 +76,7 @@ local function key_pairs(policy, launch, me)
 			table.insert(list, {
 				port = port, url = use == "" and url or nil, ca = etcd_path(policy, launch, port, "trusted-ca-file") or ca,
 				cert = etcd_path(policy, launch, port, use .. "cert-file"),
-				key = etcd_path(policy, launch, port, use .. "key-file"),
+				key = etcd_path(policy, launch, port, use .. "key-file"), dials_peers = port == "peer" and use ~= "",
 			})
 		end
 	end
@@ -91,8 +93,10 @@ local function analyze(cert, key, ca, role)
 	table.sort(bundle, function(a, b) return a.not_after > b.not_after end)
 	result.anchor = bundle[1]
 	for _, one in ipairs(chain[1] and bundle or {}) do
-		result.unverified = select(2, x509.verify(cert, one.pem, math.max(start, one.not_before), role))
-		if not result.unverified or result.unverified:find "clientAuth" then
+		local time = math.max(start, one.not_before)
+		result.unverified = select(2, x509.verify(cert, one.pem, time, role))
+		result.untrusted = result.unverified and not x509.verify(cert, one.pem, time, "any")
+		if not result.untrusted then
 			result.anchor = one
 			break
 		end
@@ -103,11 +107,11 @@ end
 -- An analysis takes milliseconds, so it is repeated only when a file changes.
 local last = { analyses = {} }
 
-local function report(scan, kind, file, remedy, text)
+local function report(scan, kind, file, remedy, text, proven)
 	local tls = scan.policy.etcd.tls
 	local issued = tls.issue and (file.path == tls.cert or file.path == tls.key) and remedy ~= "clock"
 	if issued and not scan.started and kind ~= "expiring" then return end -- the next start replaces it
-	table.insert(scan.result.findings, { kind = kind, path = file.path, port = scan.port,
+	table.insert(scan.result.findings, { kind = kind, path = file.path, port = scan.port, proven = proven or nil,
 		remedy = issued and "issue" or remedy, text = ("%s: %s"):format(issued and "etcd.tls.issue" or file.name, text) })
 end
 
@@ -164,17 +168,44 @@ local function check_dates(scan, file, one, remedy, seconds)
 	end
 end
 
+-- Returns whether the certificate is certain to be the one that this node presents to peers that verify clients.
+local function is_peer_client(policy, pair)
+	local separate = type(policy.exec) == "function" or overrides.setting(policy, "peer-client-cert-file")
+	return pair.ca and (pair.dials_peers or pair.serves_peers and not separate)
+end
+
+-- The peers' CA files are unknown, so an issuer is proven wrong only if this node's own probes will reject it. Peers
+-- connect to the URL in the member list, which need not be the one that this node would register now.
+local function check_acceptance(scan, pair, found)
+	local leaf, host = found.chain[1], pair.url and (net.url(pair.url) or {}).host
+	local probed = pair.serves_peers and certificates.for_peers(scan.policy.etcd.tls).verify
+	local verified = probed or pair.serves_peers and pair.ca and scan.members[2]
+	local function suspect(text, proven)
+		report(scan, "suspect", pair.cert, "reissue", ("the certificate in %s %s"):format(pair.cert.path, text),
+			proven and true)
+	end
+	if leaf.lacks == "serverAuth" and verified or leaf.lacks == "clientAuth" and is_peer_client(scan.policy, pair) then
+		suspect("lacks the extended key usage " .. leaf.lacks, true)
+	end
+	if found.unverified then
+		suspect(("fails verification against the CA in %s: %s"):format(pair.ca.path, found.unverified),
+			probed and found.untrusted)
+	end
+	if host and not certificates.covers(leaf.names, host) then
+		local by_common_name = not leaf.names[1] and not net.address(host) -- an etcd built with an old Go accepts that
+		suspect("is not valid for " .. host,
+			verified and not by_common_name and tables.find(scan.members, "peer_url", pair.url))
+	end
+end
+
 local function check_leaf(scan, pair, found)
-	local path, host = pair.cert.path, pair.url and (net.url(pair.url) or {}).host
+	local path = pair.cert.path
 	if found.key_error then
 		report(scan, "invalid", pair.key, "restore", ("%s: %s"):format(pair.key.path, found.key_error))
 	elseif found.matches == false then
 		report(scan, "invalid", pair.key, "restore", ("the private key %s does not match %s"):format(pair.key.path, path))
-	elseif found.unverified then
-		report(scan, "suspect", pair.cert, "reissue",
-			("the certificate in %s fails verification against the CA in %s: %s"):format(path, pair.ca.path, found.unverified))
-	elseif host and not certificates.covers(found.chain[1].names, host) then
-		report(scan, "suspect", pair.cert, "reissue", ("the certificate in %s is not valid for %s"):format(path, host))
+	else
+		check_acceptance(scan, pair, found)
 	end
 end
 
@@ -210,17 +241,18 @@ end
 
 ---Reads the files as they are now. A file that has several uses may have a finding for each.
 ---@param policy Policy
----@param state State
----@param f Facts?
+---@param state State?
+---@param f Facts|{me: table, data_dir: table}|nil
 ---@param now number  Unix time
 ---@return TlsFiles
 function tls_files.inspect(policy, state, f, now)
-	local started, seen = f and (f.me.running or f.data_dir.locked), state:recall "certificates"
+	local started, seen = f and (f.me.running or f.data_dir.locked), state and state:recall "certificates"
 	local scan = {
 		policy = policy, now = now, started = started, seen = type(seen) == "table" and seen or {}, texts = {},
 		analyses = {}, result = { findings = {}, paths = {}, denied = {}, leaves = {} },
+		members = (state and state:recall "members" or {}).addresses or {},
 	}
-	for _, pair in ipairs(key_pairs(policy, started and launches.read(state).running, f and f.me or {})) do
+	for _, pair in ipairs(key_pairs(policy, started and state and launches.read(state).running, f and f.me or {})) do
 		if pair.cert or pair.ca and not tables.contains(scan.result.paths, pair.ca.path) then check_pair(scan, pair) end
 	end
 	check_automatic(scan, "peer")

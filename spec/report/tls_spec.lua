@@ -4,6 +4,7 @@ local certificates = require "etcd.certificates"
 local clusters = require "facts.clusters"
 local permissions = require "report.permissions"
 local problems = require "report.problems"
+local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 local tls = require "report.tls"
 local tls_files = require "report.tls_files"
@@ -186,6 +187,66 @@ describe("certificate problems", function()
 			fail("b", "refused")
 			assert.matches("^certificate%-invalid [^\n]*" .. text .. "[^\n]*$", reported())
 		end
+	end)
+
+	describe("before any handshake fails", function()
+		local function install(pem) policy.etcd.tls.peer_cert = here:write("peer", pem) end
+
+		local function with_usage(usage)
+			return assert(proc.run { "openssl", "req", "-x509", "-key", policy.etcd.tls.key, "-subj", "/O=a", "-days", "99",
+				"-CA", policy.etcd.tls.ca, "-CAkey", here:write("ca.key", ca.key), "-addext", "subjectAltName=IP:10.0.0.1",
+				"-addext", "extendedKeyUsage=" .. usage, timeout = 20 }).stdout
+		end
+
+		before_each(function()
+			policy.etcd.tls.verify = true
+			memory.members = { addresses = { { peer_url = f.probes.a.peer_url }, { peer_url = f.probes.b.peer_url } } }
+		end)
+
+		it("include a peer certificate with the wrong CA, name or key usage", function()
+			for text, pem in pairs { ["local issuer"] = leaf(0, 365, authority(800)), clientAuth = with_usage "serverAuth",
+				["not valid for 10.0.0.1"] = leaf(0, 365, ca, "10.9.9.9"), serverAuth = with_usage "clientAuth" } do
+				install(pem)
+				assert.matches("^certificate%-invalid [^\n]*" .. text .. "[^;\n]*$", reported(1))
+			end
+		end)
+
+		it("exclude either CA of a rotation, and an intermediate in either file", function()
+			local new = authority(950)
+			local intermediate = authority(800, new)
+			local below = leaf(0, 365, intermediate)
+			for pem, bundle in pairs { [leaf(0, 365)] = new.pem .. ca.pem, [leaf(0, 365, new)] = ca.pem .. new.pem,
+				[below .. intermediate.pem] = new.pem, [below] = new.pem .. intermediate.pem } do
+				install(pem)
+				policy.etcd.tls.peer_ca = here:write("peer_ca", bundle)
+				assert.equal("", reported())
+			end
+		end)
+
+		it("exclude a CA that only clients or peers need to trust", function()
+			install(leaf(0, 365))
+			here:write("crt", leaf(0, 365, authority(800)))
+			assert.equal("", reported())
+			install(leaf(0, 365, authority(800)))
+			policy.etcd.tls.verify = false
+			assert.equal("", reported())
+		end)
+
+		it("exclude a key usage that etcd does not need", function()
+			install(with_usage "serverAuth,anyExtendedKeyUsage")
+			assert.equal("", reported(1))
+			install(with_usage "serverAuth")
+			policy.etcd.extra.ETCD_PEER_CLIENT_CERT_FILE = here:write("dial", leaf(0, 365, authority(800), "10.9.9.9", "client"))
+			assert.equal("", reported(1))
+			policy.etcd.extra, policy.etcd.tls.peer_ca = {}, nil
+			assert.equal("", reported(1))
+		end)
+
+		it("exclude an address that the member list does not have", function()
+			install(leaf(0, 365, ca, "a.example.com"))
+			memory.members.addresses[1].peer_url = "https://a.example.com:2380"
+			assert.equal("", reported())
+		end)
 	end)
 
 	it("blames one node that disagrees, but this node if all do", function()

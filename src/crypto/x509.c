@@ -362,7 +362,8 @@ static int x509_verify(lua_State *L)
 	return problem ? fail(L, "tls", "%s", problem) : push_chain(L, s);
 }
 
-/* crypto.certificate(pem) -> {subject=, names=, not_before=, not_after=} | nil, message, code */
+/* crypto.certificate(pem) -> {subject=, names=, not_before=, not_after=, lacks=}
+ *   | nil, message, code */
 int crypto_certificate(lua_State *L)
 {
 	struct scope *s = push_scope(L, 1);
@@ -373,6 +374,10 @@ int crypto_certificate(lua_State *L)
 	lua_createtable(L, 0, 4);
 	put_time(L, "not_before", X509_get0_notBefore(x));
 	put_time(L, "not_after", X509_get0_notAfter(x));
+	uint32_t usage = X509_get_extended_key_usage(x); /* every bit, without that extension */
+	if (!(X509_get_extension_flags(x) & EXFLAG_INVALID) && !(usage & XKU_ANYEKU) &&
+	    (~usage & (XKU_SSL_SERVER | XKU_SSL_CLIENT)))
+		put_string(L, "lacks", (usage & XKU_SSL_SERVER) ? "clientAuth" : "serverAuth");
 	X509_NAME_print_ex(s->out, X509_get_subject_name(x), 0, XN_FLAG_ONELINE);
 	push_output(L, s);
 	lua_setfield(L, -2, "subject");

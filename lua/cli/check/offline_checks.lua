@@ -7,6 +7,7 @@ local certificates = require "etcd.certificates"
 local check = require "util.check"
 local config = require "launch.config"
 local config_keys = require "etcd.config_keys"
+local datadir = require "etcd.storage.datadir"
 local deferred_checks = require "util.deferred_checks"
 local fork = require "util.fork"
 local fs = require "core.fs"
@@ -17,7 +18,9 @@ local issuer = require "tls.issuer"
 local paths = require "util.paths"
 local program = require "launch.program"
 local standby = require "util.standby"
+local states = require "etcd.storage.state"
 local task = require "core.task"
+local tls_files = require "report.tls_files"
 
 local offline_checks = {}
 
@@ -50,6 +53,24 @@ local function check_files(found, policy, files)
 	for _, path in ipairs(check.sorted(files)) do
 		local text, message, code = fs.read(path)
 		if not text then unreadable(found, path, files[path] .. ": " .. message, code) end
+	end
+end
+
+-- Returns this host's state if its etcd is running with the policy's data directory and peer certificate.
+local function running_state(policy)
+	local database = datadir.of(policy).database
+	local readable = database and fs.locked(database) and fs.read(policy.state_dir .. "/memory.json")
+	local state = readable and states.open(policy.state_dir, { readonly = true })
+	local last = state and state:last()
+	return last and last.env.ETCD_PEER_CERT_FILE == policy.etcd.tls.peer_cert and state or nil
+end
+
+local function check_peer_certificate(found, policy)
+	if not policy.etcd.tls.peer_cert then return end
+	local state = running_state(policy)
+	local node = { me = state and state:recall "me" or {}, data_dir = {} }
+	for _, finding in ipairs(tls_files.inspect(policy, state, node, task.time()).findings) do
+		add(found.warnings, nil, finding.proven and finding.text .. "; new peer connections will fail (certificate-invalid)")
 	end
 end
 
@@ -182,6 +203,7 @@ function offline_checks.run(policy)
 	check_settings(found, policy.etcd)
 	check_backup_directory(found, policy)
 	check_files(found, policy, deferred.files)
+	check_peer_certificate(found, policy)
 	check_programs(found, policy, deferred.programs)
 	return found
 end

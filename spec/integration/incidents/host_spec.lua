@@ -1,0 +1,72 @@
+-- Faults of a node's volume and certificate that a running etcd does not notice at once.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local fs = require "core.fs"
+local kept = require "spec.integration.kept"
+local pki = require "spec.integration.pki"
+local tables = require "util.tables"
+local world = require "spec.integration.world"
+
+local function output(w, command, ...)
+	local run = w:beside("a", command, { ... })
+	local status = run:exit(30)
+	return run:stdout() .. run:log(), status
+end
+
+local function await_problem(w, cause)
+	return world.wait(function() return tables.find(kept.status(w, "a").problems, "cause", cause) end, 5, cause)
+end
+
+local function await_no_problem(w)
+	world.await_same({}, function() return kept.status(w, "a").problems end)
+end
+
+describe("a supervised node", function()
+	world.it("reports a volume without inodes, while etcd runs and after it has exited", function(w)
+		local data = w:machine("a").data
+		assert(fs.mkdir(data))
+		world.succeed("mount", "-t", "tmpfs", "-o", "size=500m,nr_inodes=64,mode=700", "small", data)
+		local _ <close> = setmetatable({}, { __close = function() world.succeed("umount", "-l", data) end })
+		kept.founded(w, "a")
+		assert(fs.mkdir(data .. "/junk"))
+		local function fill() world.succeed("sh", "-c", 'while mktemp -p "$0/junk"; do :; done', data) end
+		fill()
+		assert.matches("inodes", await_problem(w, "disk-full").detail)
+		assert.matches("df -i", output(w, "diagnose"), 1, true)
+		kept.stop_all(w, "a")
+		fill()
+		assert.matches("df -i", output(w, "diagnose"), 1, true)
+		world.succeed("rm", "-r", data .. "/junk")
+		kept.keep(w, "a")
+		kept.settle(w, "a")
+		await_no_problem(w)
+		kept.stop_all(w, "a")
+	end)
+
+	world.it("reports a peer certificate that will be rejected, while its connections are still open", function(w)
+		local dir, addresses = pki.self_issuing(w), { w:address "a", "127.0.0.1" }
+		local foreign = pki.authority(w.root .. "/foreign")
+		for _, use in ipairs { "server", "peer", "good" } do pki.issue(dir, use, addresses) end
+		pki.issue(dir, "name", { "127.0.0.1" })
+		pki.issue(dir, "usage", addresses, "serverAuth")
+		pki.issue(foreign, "peer", addresses)
+		w.etcd.scheme, w.etcd.peer_scheme = "'https'", "'https'"
+		w.etcd.tls = ([[{ ca = "@/ca.crt", cert = "@/server.crt", key = "@/server.key",
+			peer_ca = "@/ca.crt", peer_cert = "@/peer.crt", peer_key = "@/peer.key" }]]):gsub("@", dir)
+		kept.founded(w, "a")
+		local function install(base)
+			for _, suffix in ipairs { ".crt", ".key" } do world.write(dir .. "/peer" .. suffix, world.read(base .. suffix)) end
+		end
+		for text, base in pairs { ["is not valid for"] = dir .. "/name", clientAuth = dir .. "/usage",
+			["fails verification"] = foreign .. "/peer" } do
+			install(base)
+			world.await_match(text, function() return await_problem(w, "certificate-invalid").detail end)
+			for _, command in ipairs { "status", "diagnose", "check" } do assert.matches(text, (output(w, command))) end
+			assert.equal(2, select(2, output(w, "check", "--strict")))
+			install(dir .. "/good")
+			await_no_problem(w)
+			assert.equal(0, select(2, output(w, "check", "--strict")))
+		end
+		kept.stop_all(w, "a")
+	end)
+end)
