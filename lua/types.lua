@@ -90,6 +90,7 @@
 ---@field client_tls TlsFailure?
 ---@field login boolean?      etcd is up and wants a login, or a newer one
 ---@field serving boolean?    with verdict "no-quorum": the client port responds
+---@field blocked BlockedListener?  of the local etcd, with any verdict: it accepts no new clients there
 ---@field stalled boolean?    with verdict "unknown": the peer port failed, and the client port accepts but never responds
 ---@field cluster_id Id?       of an etcd that answered
 ---@field member_id Id?        which member answered, where it said so or its peer URL tells

@@ -4,6 +4,7 @@
 -- SPDX-License-Identifier: MIT
 local alive = require "facts.liveness"
 local facts = require "facts.clusters"
+local health = require "report.health"
 local identity = require "facts.identity"
 local net = require "core.net"
 local plan = require "sdk.plan"
@@ -153,6 +154,8 @@ end
 function finish.decide(f, known)
 	local probe = facts.probe_at(f, f.me.peer_urls[1])
 	local voter = probe and healthy_voter(f, probe)
+	local blocked = probe and not facts.proves_quorum(probe) and health.blocked_clients(f)
+	if blocked then return blocked end
 	if not probe or not voter and not facts.is_etcd(probe) then
 		local rejected = probe and facts.is_rejected(probe)
 		return plan.wait((rejected and "cannot query local etcd: " or "local etcd is not responding yet: ")

@@ -5,6 +5,7 @@
 local divergence = require "report.divergence"
 local facts = require "facts.clusters"
 local finish = require "reconcile.finish"
+local health = require "report.health"
 local members = require "report.members"
 local minor = require "etcd.version".minor
 local plan = require "sdk.plan"
@@ -105,7 +106,7 @@ end
 ---@param f Facts
 ---@return Plan  `start` says that this machine's etcd is a healthy voter, and that the next machine may be replaced
 function replacing.decide(f)
-	local own = plan.split_brain(f) or finish.decide(f, { established = f.data_dir.used })
+	local own = plan.split_brain(f) or health.blocked_clients(f) or finish.decide(f, { established = f.data_dir.used })
 	if own.action ~= "start" then return own end
 	local why, lasting = refusal(f)
 	if why then return plan.of(lasting and "fail" or "wait", "not safe to replace the next node: " .. why) end

@@ -61,6 +61,11 @@ causes.TABLE = {
 		runbook = "runbooks/expired-certificates.md", severity = "critical", external = true,
 		explains = all(LOCAL_MEMBER_DOWN, ANY_WAIT, CLUSTER_UNUSABLE),
 	},
+	["clients-blocked"] = {
+		meaning = "The local etcd responds to its peers, but accepts no new client connections.",
+		runbook = NODE .. "#etcd-accepts-no-new-clients", severity = "critical",
+		explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE),
+	},
 	["crash-loop"] = {
 		meaning = "The local etcd has exited within a minute of each of its last three starts; the problem ends once it "
 			.. "has run 10 seconds longer than the last time.",

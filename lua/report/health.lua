@@ -64,6 +64,15 @@ function health.discards_writes(f)
 	return (clusters.probe_at(f, f.me.peer_urls and f.me.peer_urls[1]) or {}).passed_over ~= nil
 end
 
+---Returns a plan that waits if the local etcd accepts no new clients.
+---@param f Facts
+---@return Plan?
+function health.blocked_clients(f)
+	local blocked = (clusters.probe_at(f, f.me.peer_urls[1]) or {}).blocked
+	return blocked and { action = "wait", cause = "clients-blocked", reason = ("local etcd accepts no new client "
+		.. "connections at %s; `etcd-bootstrap status` shows who holds the open ones"):format(blocked.url) }
+end
+
 ---Returns whether a cluster has quorum that is neither a successor of this node's nor possibly a neighbour's.
 ---@param f Facts
 ---@return boolean

@@ -5,6 +5,7 @@ local json = require "core.json"
 local proc = require "core.proc"
 local clusters = require "facts.clusters"
 local exit_reasons = require "supervisor.exit_reasons"
+local health = require "report.health"
 local host = require "report.host"
 local plan_report = require "report.plan"
 local problems = require "report.problems"
@@ -58,6 +59,8 @@ local function unready(node)
 		return { cause = "data-diverged",
 			reason = "the local data differs from the majority's; run `etcd-bootstrap repair` on this node" }
 	end
+	local blocked = health.blocked_clients(f)
+	if blocked then return { cause = blocked.cause, reason = blocked.reason } end
 	local unsupervised = node.state == "boot" and f.now > node.since -- an etcd that is left alone
 	if node.state == "run" or node.state == "start" or unsupervised then return nil end
 	return last and { reason = last.text } or planned -- the event came after that pass

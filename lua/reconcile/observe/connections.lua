@@ -2,7 +2,8 @@
 -- of its idle CPU time.
 --
 -- An open connection still works when a new one would fail, for example after a certificate has expired. They are
--- therefore closed whenever that is likely, and regularly in any case.
+-- therefore closed whenever that is likely, and regularly in any case. The exception is a local etcd that accepts no
+-- new clients (see listeners.lua), where a closed connection could not be opened again.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local fs = require "core.fs"
@@ -54,9 +55,10 @@ function connections.refresh(run)
 	local tls = run.policy.etcd.tls
 	local last, files = state_of(run), fingerprint(tls)
 	run.connections = run.connections or http.hold()
-	if last.files == files and task.now() < last.clock + MAX_AGE and not expired_since(last.expiries, last.time)
-		and not tables.any(run.memory.probes or {}, is_unhealthy) then
-		return
+	if last.files == files and not expired_since(last.expiries, last.time) then
+		local probes = run.memory.probes or {}
+		if tables.any(probes, function(probe) return probe.blocked end) then return end
+		if task.now() < last.clock + MAX_AGE and not tables.any(probes, is_unhealthy) then return end
 	end
 	http.disconnect()
 	last.clock, last.time, last.files, last.expiries = task.now(), task.time(), files, expiries(tls)

@@ -15,6 +15,7 @@ local facts = require "facts.clusters"
 local guessed_version = later "reconcile.observe.guessed_version"
 local journal = require "facts.journal"
 local known_members = later "reconcile.observe.known_members"
+local listeners = later "reconcile.observe.listeners"
 local locator = require "launch.locator"
 local machines = require "reconcile.observe.discovery"
 local marker = later "standing.marker"
@@ -268,6 +269,7 @@ local function gather(run, f, asking)
 		inspect_node(run, f)
 		preview = conclude.preview(f)
 	end
+	if preview.me.running then listeners.check(run, f) end
 	if run.thorough then comparison.revisions(run, preview) end
 end
 

@@ -1,4 +1,4 @@
--- Detects the host names and ports to which this node cannot connect. Pure.
+-- Detects the host names and ports to which this node cannot connect, including those of its own etcd. Pure.
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
 local advice = require "report.advice"
@@ -8,11 +8,16 @@ local clusters = require "facts.clusters"
 local ports = {}
 
 local BOOT_TIME = 120 -- seconds after its launch in which an instance may have no network yet
+local RESERVED_FILES = 150 -- of its open-file limit, which etcd does not use for the clients of a listener
 local FAILURES = { refused = "refused", timeout = "dropped", unreachable = "dropped" }
 
 -- Returns how connecting to the "peer" or the "client" port failed.
 local function failure(probe, kind)
 	return probe.verdict == "refused" and "refused" or FAILURES[probe[kind .. "_connect_error"]]
+end
+
+local function own_probe(f)
+	return clusters.probe_at(f, (f.me.peer_urls or {})[1]) or {}
 end
 
 ---Returns whether most voters run, but respond only on their peer ports. Quorum shows only on the client port.
@@ -21,7 +26,9 @@ end
 function ports.hide_quorum(f)
 	local blocked, own = 0, clusters.own(f)
 	for _, probe in pairs(f.probes) do
-		if probe.cluster_id and probe.verdict ~= "founding" and failure(probe, "client") then
+		-- An etcd that starts without quorum is silent too, so that counts only if the local one has another reason.
+		local silent = probe.verdict == "no-quorum" and not probe.serving and own_probe(f).blocked
+		if silent or probe.cluster_id and probe.verdict ~= "founding" and failure(probe, "client") then
 			blocked = blocked + 1
 		elseif clusters.is_etcd(probe) then
 			return false
@@ -43,7 +50,7 @@ end
 local function blocked_ports(f, probe)
 	local peer, client = failure(probe, "peer"), failure(probe, "client")
 	local peer_port, client_port = port(probe.peer_url), port(probe.client_url)
-	if not peer_port or not client_port or probe.responder then return nil end
+	if not peer_port or not client_port or probe.responder or probe.blocked then return nil end
 	if peer == client then
 		return peer and is_searching(f) and f.found ~= "refused" and { client_port, peer_port, how = peer } or nil
 	end
@@ -88,11 +95,30 @@ local function of_names(f, add)
 	if names[1] then add("host-unresolved", "the DNS lookup fails for " .. advice.names(names), advice.resolve(names)) end
 end
 
+local function of_own_listener(f, add)
+	local probe = own_probe(f)
+	local blocked = probe.blocked
+	if not blocked then return end
+	local limit = blocked.file_limit
+	local exhausted = limit and blocked.open >= 0.99 * (limit - RESERVED_FILES) -- some close while they are counted
+	local detail = ("local etcd accepts no new client connections at %s: %d are open%s, and %d of them come from %s%s")
+		:format(blocked.url, blocked.open, exhausted and (", all that its open-file limit of %d allows"):format(limit) or "",
+			blocked.top_count, blocked.top_client,
+			ports.hide_quorum(f) and ". This node cannot tell whether the cluster has quorum" or "")
+	local find = ("run `ss -tnp dport = :%d` on %s to find the client"):format(port(blocked.url), blocked.top_client)
+	local problem = add("clients-blocked", detail, exhausted
+		and find .. ", and restart it if it leaks connections. If they are all needed, raise etcd's limit (LimitNOFILE)"
+		or ("the cause is unknown: read etcd's log, and compare that number with etcd's open-file limit minus %d. If it is "
+			.. "reached, %s"):format(RESERVED_FILES, find))
+	problem.key, problem.peers = blocked.url, { [probe.peer_url] = true }
+end
+
 ---Adds one problem for the nodes that fail alike.
 ---@type Detector
 function ports.detect(s, add)
 	local f, groups = s.probed, {}
 	if not f then return end
+	of_own_listener(f, add)
 	of_names(f, add)
 	if s.host.foreign then return end -- the other nodes probably cannot listen either
 	for _, key in ipairs(check.sorted(f.probes)) do

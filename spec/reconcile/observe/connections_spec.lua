@@ -45,6 +45,12 @@ describe("kept connections", function()
 		assert.same({ true, false }, { closes_at(10), closes_at(20) })
 	end)
 
+	it("stay open while the local etcd accepts no new ones", function()
+		closes_at(110)
+		run.memory.probes = { a = { verdict = "quorum", blocked = {} }, b = { verdict = "no-quorum" } }
+		assert.is_false(closes_at(1000))
+	end)
+
 	it("are closed after every pass in which a member was not healthy", function()
 		for _, verdict in ipairs { "no-quorum", "unknown", "refused" } do
 			run.memory.probes.b = { verdict = verdict }

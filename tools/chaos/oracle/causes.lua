@@ -27,6 +27,7 @@ local PRESENT = {
 	["certificate-invalid"] = function(_, me)
 		return not me.faults.unreadable and evidence.bad_credentials(me) or me.faults.clock
 	end,
+	["clients-blocked"] = function() return false end, -- no scenario leaks connections
 	["crash-loop"] = function() return false end, -- no scenario makes etcd exit three times in a row
 	["data-diverged"] = on_some_node(function(node) return node.faults.diverged or node.faults.damaged end),
 	["discovery-failed"] = function(_, me) return me.faults.mistake or me.faults.partial end,

@@ -1,0 +1,104 @@
+-- Reads the kernel's table of the TCP sockets in this network namespace.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local net = require "core.net"
+
+---@class Socket
+---@field host string
+---@field port integer
+---@field remote string  the address of the other end
+---@field listens boolean
+---@field queued integer  of a listener: the connections that wait to be accepted
+---@field inode integer  0 if no process holds it
+
+local sockets = {}
+
+local TABLES = { "/proc/self/net/tcp", "/proc/self/net/tcp6" }
+local ROW = "^ *%d+: (%x+):(%x%x%x%x) (%x+):%x+ (%x%x) %x+:(%x+) %S+ %x+ +%d+ +%d+ (%d+)"
+local MAPPED = ("\0"):rep(10) .. "\xff\xff"
+local STARTUP_FILES = 32 -- a server's listeners are among its first descriptors
+
+-- The kernel prints an address as 32-bit words in the host's byte order.
+local function decode(hex)
+	if #hex ~= 8 and #hex ~= 32 then return nil end
+	local bytes = hex:gsub("........", function(word) return string.pack("=I4", tonumber(word, 16)) end)
+	if #bytes == 4 or bytes:sub(1, 12) == MAPPED then return ("%d.%d.%d.%d"):format(bytes:byte(-4, -1)) end
+	return (net.address(("%x"):rep(8, ":"):format(string.unpack((">I2"):rep(8), bytes))))
+end
+
+---Parses a line of /proc/net/tcp or tcp6. Returns nil for any other line.
+---@param line string
+---@return Socket?
+function sockets.parse(line)
+	local host, port, remote, state, queued, inode = line:match(ROW)
+	host, remote = decode(host or ""), decode(remote or "")
+	return host and remote and { host = host, port = tonumber(port, 16), remote = remote, listens = state == "0A",
+		queued = tonumber(queued, 16), inode = tonumber(inode, 10) }
+end
+
+-- Visits the sockets of each table until `visit` returns true.
+local function scan(visit)
+	for _, path in ipairs(TABLES) do
+		local file <close> = io.open(path)
+		for line in function() return file and file:read() end do
+			local socket = sockets.parse(line)
+			if socket and visit(socket) then break end
+		end
+	end
+end
+
+---Returns the listeners at which connections wait to be accepted. Listeners come first in the table, so the number of
+---connections does not affect the cost.
+---@return Socket[]
+function sockets.backlogged()
+	local found = {}
+	scan(function(socket)
+		if socket.listens and socket.queued > 0 then table.insert(found, socket) end
+		return not socket.listens
+	end)
+	return found
+end
+
+---Returns whether a listener receives the connections to an address.
+---@param listener Socket
+---@param to {host: string, port: integer}
+---@return boolean
+function sockets.serves(listener, to)
+	return listener.port == to.port and (listener.host == to.host or listener.host == "0.0.0.0" or listener.host == "::")
+end
+
+---Counts the open connections that a listener has accepted, and finds the remote address with the most.
+---@param listener Socket
+---@return {open: integer, top_client: string?, top_count: integer}
+function sockets.clients(listener)
+	local found, counts = { open = 0, top_count = 0 }, {}
+	scan(function(socket)
+		if socket.listens or socket.inode == 0 or not sockets.serves(listener, socket) then return end
+		local count = (counts[socket.remote] or 0) + 1
+		found.open, counts[socket.remote] = found.open + 1, count
+		if count > found.top_count then found.top_client, found.top_count = socket.remote, count end
+	end)
+	return found
+end
+
+local function holds(process, listener)
+	for fd = 3, STARTUP_FILES do
+		local stat = fs.stat(("%s/fd/%d"):format(process, fd), { follow = true })
+		if stat and stat.inode == listener.inode then return true end
+	end
+end
+
+---Returns the open-file limit of a listener's process, if this user can see it.
+---@param listener Socket
+---@param name string  a part of the program's name
+---@return integer?
+function sockets.file_limit(listener, name)
+	for _, pid in ipairs(fs.list "/proc" or {}) do
+		local process = pid:find "^%d+$" and "/proc/" .. pid
+		if process and (fs.read(process .. "/comm") or ""):find(name, 1, true) and holds(process, listener) then
+			return math.tointeger(tonumber((fs.read(process .. "/limits") or ""):match "Max open files +(%d+)"))
+		end
+	end
+end
+
+return sockets

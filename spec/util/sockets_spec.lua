@@ -1,0 +1,22 @@
+-- The kernel's table of TCP sockets.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local sockets = require "util.sockets"
+
+local function sample(name) return sockets.parse(assert(fs.read("tools/fuzz/corpus/sockets/" .. name))) end
+
+describe("sockets.parse", function()
+	it("reads a listener's queue", function()
+		assert.same({ host = "10.1.0.11", port = 2379, remote = "0.0.0.0", listens = true, queued = 34, inode = 16584274 },
+			sample "listener")
+	end)
+
+	it("reads IPv6 addresses, and mapped ones as IPv4", function()
+		assert.same({ host = "fd00::1", port = 2379, remote = "10.1.0.1", listens = false, queued = 0, inode = 7 },
+			sample "ipv6")
+	end)
+
+	it("skips the heading", function()
+		assert.is_nil(sockets.parse "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt")
+	end)
+end)
