@@ -154,16 +154,25 @@ end
 
 -- The snapshots on the disk, the newest first: "TERM-INDEX", as etcd names and sorts them.
 local function snapshot_files(snap_dir)
-	local list = {}
-	for _, name in ipairs(fs.list(snap_dir) or {}) do
+	local list, names = {}, fs.list(snap_dir)
+	for _, name in ipairs(names or {}) do
 		local snapshot = name:match "^(%x+%-%x+)%.snap$"
 		if snapshot and #snapshot == 33 then table.insert(list, 1, snapshot) end
 	end
-	return list
+	return list, names ~= nil
 end
 
 local function index_of(snapshot)
 	return tonumber(snapshot:sub(18), 16)
+end
+wal.snapshot_index = index_of
+
+---Returns the Raft index of the newest snapshot file: 0 if there is none, and nil if the directory cannot be read.
+---@param snap_dir string
+---@return integer?
+function wal.newest_snapshot(snap_dir)
+	local snapshots, listed = snapshot_files(snap_dir)
+	return snapshots[1] and index_of(snapshots[1]) or listed and 0 or nil
 end
 
 -- Whether etcd can read that file: {crc, data} with the sum of the data.
@@ -200,7 +209,7 @@ local function beginnings(sound, snap_dir)
 			known[snapshot], last = true, index_of(snapshot)
 		end
 	end
-	for _, snapshot in ipairs(snapshot_files(snap_dir)) do
+	for _, snapshot in ipairs((snapshot_files(snap_dir))) do
 		if known[snapshot] and loads(("%s/%s.snap"):format(snap_dir, snapshot)) then return last, index_of(snapshot) end
 	end
 	return last, 0

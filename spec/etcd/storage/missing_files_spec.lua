@@ -1,0 +1,81 @@
+-- Which deleted files count as missing. integration/incidents/missing_files_spec.lua compares that with real etcd.
+-- SPDX-License-Identifier: MIT
+local datadir = require "etcd.storage.datadir"
+local fresh = require "spec.support.fresh"
+local fs = require "core.fs"
+local scratch = require "spec.support.scratch"
+local wal_log = require "spec.support.wal_log"
+
+describe("missing_files", function()
+	local here, place, paths
+
+	-- Four segments of ten entries, with a snapshot in the third.
+	before_each(function()
+		here = scratch.new()
+		place = datadir.at(here:path "data")
+		assert(fs.mkdir(place.wal) and fs.mkdir(place.snap))
+		local log = wal_log.create(place.wal)
+		for index = 1, 39 do
+			if index % 10 == 0 then log:cut(index) end
+			log:append(wal_log.entry(1, index), wal_log.commit(index), index == 25 and wal_log.snapshot(1, 25) or nil)
+		end
+		paths = log.paths
+		paths.snapshot = here:write(("data/member/snap/%016x-%016x.snap"):format(1, 25), "")
+		paths.database = here:write("data/member/snap/db", "")
+	end)
+	after_each(function() here:remove() end)
+
+	local function find(version, modules)
+		return fresh("etcd.storage.missing_files", modules or {}).find(place, version)
+	end
+
+	local function with_list(list)
+		return { ["core.fs"] = setmetatable({ list = list }, { __index = fs }) }
+	end
+
+	for _, case in ipairs {
+		{ 1, 2, version = "3.6.1" },
+		{ "snapshot", version = "3.6.1" },
+		{ "snapshot", "database", version = "3.6.1" },
+		{ 1, "snapshot", version = "3.6.1", finds = "no snapshot" },
+		{ 1, "snapshot", version = "3.7.0" },
+		{ 1, "snapshot" },
+		{ 1, 2, 3, finds = "no snapshot" },
+		{ 2, version = "3.4.8", finds = "segment after" },
+		{ 2, version = "3.4.7" },
+		{ 3, finds = "segment after" },
+		{ "database", finds = "db does not exist" },
+	} do
+		local title = "finds %s without %s on etcd %s"
+		it(title:format(case.finds and "a fault" or "nothing", table.concat(case, ", "), case.version or "of any version"), function()
+			for _, file in ipairs(case) do assert(os.remove(paths[file])) end
+			assert.matches(case.finds or "^nothing$", find(case.version) or "nothing")
+		end)
+	end
+
+	it("counts an emptied segment as missing", function()
+		assert(io.open(paths[3], "w")):close()
+		assert.matches("missing or empty", (find "3.6.1"))
+	end)
+
+	it("reads no records of intact data", function()
+		assert.is_nil(find("3.7.0", { ["core.wal"] = {} }))
+	end)
+
+	it("finds nothing if a segment or a directory cannot be read", function()
+		assert(os.remove(paths[3]))
+		assert.is_nil(find("3.6.1", with_list(function() return nil, "permission denied", "denied" end)))
+		assert(fs.mkdir(paths[3]))
+		assert.is_nil(find "3.6.1")
+	end)
+
+	it("ignores a listing that skipped a segment while the directory was changing", function()
+		local calls = 0
+		assert.is_nil(find("3.6.1", with_list(function(dir)
+			local names = fs.list(dir)
+			calls = calls + 1
+			if calls == 1 then table.remove(names, 3) end
+			return names
+		end)))
+	end)
+end)
