@@ -22,6 +22,7 @@ local precondition = require "facts.precondition"
 local program = require "launch.program"
 local quota_change = require "operations.quota_change"
 local reprobe = require "reconcile.observe.reprobe"
+local restart_check = require "report.restart_check"
 local rollout_keys = require "etcd.rollout_keys"
 local supervised = require "reconcile.supervised"
 local tables = require "util.tables"
@@ -155,6 +156,16 @@ local function never_served(f, terms)
 	return terms.never_healthy and not f.cluster and (clusters.probe_at(f, f.me.peer_urls[1]) or {}).stalled
 end
 
+---Returns why etcd could not start again, and the cause. A member that is unhealthy anyway may try, unless its data is
+---at stake.
+---@param f Facts
+---@param terms RestartTerms
+---@return string?, string?
+function rolling:start_obstacle(f, terms)
+	local obstacle, cause = restart_check.obstacle(self.services.policy, self.services.state_dir.store, f)
+	if not terms.remedy or cause == "cannot-restart" then return obstacle, cause end
+end
+
 ---(waits) Returns why the local member must not restart now. Otherwise returns nil, the members that are waiting to,
 ---and for a remedy its cost; see precondition.cost_of_remedy.
 ---@param f Facts
@@ -162,6 +173,8 @@ end
 ---@return string?, string[]?, string?
 function rolling:obstacle(f, terms)
 	local run, id, cost = self.services.run, self:member(f), nil
+	local unable = not f.paused and self:start_obstacle(f, terms)
+	if unable then return unable end
 	if terms.remedy then
 		cost = not f.paused and (never_served(f, terms) and "nothing" or disruption.cost_of_remedy(run, f, id))
 		if not cost then

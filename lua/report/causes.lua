@@ -13,6 +13,7 @@
 ---@field expected boolean?  it also occurs while all is going well, so it counts only if it lasts; see grace.lua
 ---@field logged boolean  whether the supervisor logs it. The default is true; false if its source logs it already
 ---@field external boolean?  it lies outside etcd, where no plan sees it. So `run` logs it too, and /readyz names it
+---@field prevents_start boolean?  a running etcd would not come back after a restart; see restart_check.lua
 ---@field commands_only boolean?  a supervisor does not report it, so it has no metric and no alert
 ---@field escalates boolean?  it may be behind any other problem, so it is critical beside a critical one
 ---@field in_tables boolean?  the tables of `status` already show its detail
@@ -52,13 +53,18 @@ causes.TABLE = {
 		runbook = "runbooks/nospace.md", severity = "critical", subject = "cluster", logged = false,
 		explains = MAINTENANCE_WAITS,
 	},
+	["cannot-restart"] = {
+		meaning = "The local etcd is running, but a WAL segment or another file that its next start needs is missing.",
+		runbook = "runbooks/damaged-data.md#a-running-member-could-not-restart", severity = "critical",
+		prevents_start = true, explains = { "refused", "wal-doubtful" },
+	},
 	["certificate-expiring"] = {
 		meaning = "A certificate of this node expires soon.",
 		runbook = "runbooks/expired-certificates.md", severity = "warning", external = true,
 	},
 	["certificate-invalid"] = {
 		meaning = "A certificate or key of this node is unusable, or the other nodes refuse it.",
-		runbook = "runbooks/expired-certificates.md", severity = "critical", external = true,
+		runbook = "runbooks/expired-certificates.md", severity = "critical", external = true, prevents_start = true,
 		explains = all(LOCAL_MEMBER_DOWN, ANY_WAIT, CLUSTER_UNUSABLE),
 	},
 	["clients-blocked"] = {
@@ -76,6 +82,7 @@ causes.TABLE = {
 		meaning = "The members hold different data at the same revision.",
 		runbook = "runbooks/damaged-data.md", severity = "warning", subject = "cluster",
 		explains = MAINTENANCE_WAITS,
+		variants = { exit = { logged = false, explains = all(LOCAL_MEMBER_DOWN, { "etcd-down", "not-ready/starting" }) } },
 	},
 	["discovery-failed"] = {
 		meaning = "The provider cannot list the instances; a supervisor reports this as `job-failed`.",
@@ -83,7 +90,7 @@ causes.TABLE = {
 	},
 	["disk-full"] = {
 		meaning = "The volume of the data or WAL directory has less than 64 MB or fewer than 8 inodes available.",
-		runbook = HOST, severity = "critical", external = true,
+		runbook = HOST, severity = "critical", external = true, prevents_start = true,
 		explains = LOCAL_MEMBER_DOWN,
 	},
 	["etcd-down"] = {

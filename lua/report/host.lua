@@ -6,6 +6,7 @@ local net = require "core.net"
 local task = require "core.task"
 local datadir = require "etcd.storage.datadir"
 local identity = require "facts.identity"
+local live_damage = require "report.live_damage"
 local overrides = require "etcd.overrides"
 local permissions = require "report.permissions"
 local shell = require "util.shell"
@@ -20,6 +21,7 @@ local tls_files = require "report.tls_files"
 ---@field denied Denial[]?
 ---@field full string?  the data or WAL directory, if its disk is full
 ---@field no_inodes boolean?  that disk has space, but lacks inodes
+---@field damage LiveDamage?
 ---@field tls TlsFiles?
 ---@field root_only string[]?  the paths that only root can use, if the service's user is not known
 ---@field unreadable string?  the credentials that this command cannot read, if that hides the cluster from it
@@ -54,6 +56,10 @@ local function inspect_disks(found, by)
 	end
 end
 
+local function inspect_data(found, by)
+	found.damage = by.facts and live_damage.find(datadir.of(by.policy), by.facts)
+end
+
 -- etcd's trial start may fail before there are facts, and then only its error names the address.
 local function inspect_address(found, by)
 	local policy, f = by.policy, by.facts
@@ -86,7 +92,9 @@ end
 
 ---Each sets some fields of the host. For the service, it must not wait.
 ---@type fun(found: Host, by: Inspector)[]
-local INSPECTIONS = { locate_pause_file, inspect_disks, inspect_address, inspect_tls, inspect_permissions }
+local INSPECTIONS = {
+	locate_pause_file, inspect_disks, inspect_data, inspect_address, inspect_tls, inspect_permissions,
+}
 
 ---(waits, for a command) Inspects this node. An inspection that raises an error does not stop the others.
 ---@param by Inspector
@@ -113,6 +121,7 @@ function host.detect(s, add)
 		problem.subject = path
 		if s.facts and s.facts.me.running then problem.severity = "warning" end
 	end
+	live_damage.detect(s, add)
 	if s.host.unreadable then
 		add("permission-denied/credentials", "cluster state unknown: " .. s.host.unreadable,
 			"run etcd-bootstrap as root or as etcd's user")

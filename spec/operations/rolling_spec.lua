@@ -44,6 +44,7 @@ describe("a rolling restart", function()
 					return etcd.new_leader and true, etcd.transfer_error
 				end },
 			}),
+			["report.restart_check"] = { obstacle = function() return etcd.fault, etcd.fault end },
 			["etcd.rollout_keys"] = {
 				read = function(_, _, id)
 					if etcd.read_error then return nil, etcd.read_error end
@@ -78,6 +79,14 @@ describe("a rolling restart", function()
 		end
 		return table.remove(services.etcd.restarts) ~= nil
 	end
+
+	it("checks under the lock that etcd could start again, and for a remedy only its data", function()
+		assert.is_false(restart(function() etcd.fault = "disk-full" end))
+		assert.same({ "disk-full", false }, { tracker.waiting, lock.held })
+		assert.is_nil(rolling:start_obstacle(f, { remedy = true }))
+		etcd.fault = "cannot-restart"
+		assert.equal("cannot-restart", rolling:obstacle(f, { remedy = true }))
+	end)
 
 	it("holds the lock until the member has caught up", function()
 		assert.same({ true }, { restart(), etcd.new_leader })

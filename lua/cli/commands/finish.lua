@@ -24,6 +24,7 @@ local name_takeover = lazy "standing.name_takeover"
 local origin = lazy "standing.origin"
 local policy_trial = lazy "reconcile.policy_trial"
 local registration = lazy "reconcile.registration"
+local restart_check = lazy "report.restart_check"
 local operation_lock = lazy "operations.operation_lock"
 local takeover = lazy "operations.takeover"
 
@@ -68,7 +69,8 @@ local function update_peer_url(run, f)
 	return updated and updated.cluster and updated or f
 end
 
--- Waits until the next node can be replaced and could join, no operation is in progress and the members are registered.
+-- Waits until the next node can be replaced and could join, this one could restart, no operation is in progress and the
+-- members are registered.
 local function wait_for_others(own)
 	local function propose(f)
 		if replacement.decide(f).action == "start" then links.measure(own, f) end
@@ -76,7 +78,8 @@ local function wait_for_others(own)
 		if plan.action ~= "start" then return plan end
 		local broken, unknown = policy_trial.error(own.policy, f,
 			{ run = own, supervised = takeover.offered(own.policy.state_dir) })
-		local why = broken or unknown or operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
+		local why = restart_check.obstacle(own.policy, own.state, f) or broken or unknown
+			or operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
 		return why and { action = "wait", reason = "not safe to replace the next node: " .. why } or plan
 	end
 	local run <close> = runs.observing(own.policy, own.state,

@@ -9,7 +9,11 @@ local data = {}
 
 ---@type Detector
 function data.detect(s, add)
-	local f = s.probed
+	local f, status = s.probed, s.supervisor or {}
+	local exit = status.running and status.last_exit
+	if exit and exit.class == "inconsistent" and not exit.recovered and s.facts and s.facts.data_dir.used then
+		add("data-diverged/exit", exit.reason)
+	end
 	if not f then return end
 	if health.discards_writes(f) then
 		add("writes-discarded", "stop client writes: etcd reports healthy but discards them",

@@ -78,7 +78,11 @@ function hung:restart_reason(f)
 	self.since = cost and (self.since or f.clock)
 	local plan, message = maintenance.decide(services.policy, "restart_hung", f,
 		{ unresponsive_for = f.clock - (self.since or f.clock), activity = busy, needed = not busy and not cost })
-	if plan and plan.action == "restart" then return cost and plan.reason, cost end
+	if plan and plan.action == "restart" then
+		local obstacle, cause = services.rolling:start_obstacle(f, { remedy = true })
+		if obstacle then return self.tracker:wait(obstacle, "warn", cause) end
+		return cost and plan.reason, cost
+	end
 	self.tracker:wait(message or plan and plan.reason, "warn", plan and plan.cause)
 end
 

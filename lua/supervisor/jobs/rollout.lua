@@ -88,6 +88,11 @@ function rollout:restart(f, changes, wanted, remedy)
 	local services, manual = self.services, self.manual
 	local terms = { manual = manual and true, remedy = remedy, never_healthy = self.worked ~= services.etcd.child,
 		despite_failures = manual and (self.failure ~= nil or not changes.list[1]) }
+	local refusal, cause = services.rolling:start_obstacle(f, terms)
+	if refusal then
+		self:reply("failed", refusal)
+		return self.tracker:wait(refusal, nil, cause)
+	end
 	local obstacle, others, cost = services.rolling:obstacle(f, terms)
 	obstacle = obstacle or self:peer_obstacle(f, changes, terms)
 	if obstacle then return self.tracker:block(f, obstacle) end

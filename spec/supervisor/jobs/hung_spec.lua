@@ -57,6 +57,12 @@ describe("keep.restart_hung", function()
 		assert.same({ false, 1 }, { lock.held, services.operations.trackers.restart.done })
 	end)
 
+	it("does not kill an etcd that could not start again", function()
+		function services.rolling.start_obstacle() return "a segment is missing", "cannot-restart" end
+		assert.is_nil(pass(130, HUNG))
+		assert.equal("cannot-restart", hung:report().waits_for)
+	end)
+
 	it("reports a slow start after the restart only until etcd is healthy", function()
 		pass(130, HUNG)
 		hung:launch()

@@ -24,6 +24,7 @@ describe("the rollout job", function()
 			member = function() return f.me.running.member_id end, follow = nothing, finish = nothing,
 			try = function(_, tried) node.tried = tried.argv end,
 			publish = function(_, _, state) node.published = state end,
+			start_obstacle = function() return node.start_obstacle, "cannot-restart" end,
 			obstacle = function(_, _, terms)
 				if node.failed_elsewhere and not terms.despite_failures then return "the rollout has stopped" end
 				return nil, {}
@@ -47,6 +48,14 @@ describe("the rollout job", function()
 		scratch.logged(job.step, job, f)
 		return node.request
 	end
+
+	it("waits while etcd could not start again, and fails `restart` at once", function()
+		node.start_obstacle = "a segment is missing"
+		job:restart_requested()
+		assert.same({ nil, "failed", "cannot-restart" }, { step(), node.reply, job:report().waits_for })
+		node.start_obstacle = nil
+		assert.truthy(step())
+	end)
 
 	it("fails instead of repeating a restart that did not apply the change", function()
 		step().finished(true, "done")

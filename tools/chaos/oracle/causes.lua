@@ -23,6 +23,7 @@ end
 local PRESENT = {
 	["address-not-local"] = function(_, me) return me.faults.mistake end,
 	["alarm"] = on_some_node(function(node) return node.unhealthy or node.faults.alarm end),
+	["cannot-restart"] = function(_, me) return me.faults.damaged end,
 	["certificate-expiring"] = function(_, me) return me.expiring or me.faults.clock end,
 	["certificate-invalid"] = function(_, me)
 		return not me.faults.unreadable and evidence.bad_credentials(me) or me.faults.clock

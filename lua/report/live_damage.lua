@@ -1,0 +1,45 @@
+-- Damage to the data of a running etcd, which would show only at its next start: its inspection and its detector.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local clusters = require "facts.clusters"
+local missing_files = require "etcd.storage.missing_files"
+
+---@class LiveDamage
+---@field why string
+---@field database_only boolean?  the WAL is complete
+
+local live_damage = {}
+
+---Returns why the running etcd could not start again on its data, or nil.
+---@param place table
+---@param f Facts
+---@return LiveDamage?
+function live_damage.find(place, f)
+	local data, why, database_only = f.data_dir, nil, nil
+	if not place.path or not (data.locked or f.me.running) or fs.locked(place.database) == false then return nil end
+	if data.state == "damaged" and data.locked and f.me.running then
+		why = data.why
+	elseif data.state == "member" then
+		why, database_only = missing_files.find(place, (clusters.probe_at(f, f.me.peer_urls[1]) or {}).version)
+	end
+	return why and { why = why, database_only = database_only }
+end
+
+local function remedy(damage, f)
+	if damage.database_only then
+		return ("Run `etcdctl --endpoints %s defrag`, which writes the database again"):format(f.me.client_urls[1])
+	elseif f.data_dir.misconfigured or #clusters.voters(clusters.own(f) or { members = {} }) < 3 then
+		return 'Follow "A running member could not restart" in docs/runbooks/damaged-data.md'
+	end
+	return "Take a backup, then run `etcd-bootstrap repair`, on one node at a time"
+end
+
+---@type Detector
+function live_damage.detect(s, add)
+	local damage, f = s.host.damage, s.facts
+	if not damage or not f or s.stale then return end
+	add("cannot-restart", "etcd is running, but could not start again: " .. damage.why,
+		"do not restart etcd. " .. remedy(damage, f))
+end
+
+return live_damage

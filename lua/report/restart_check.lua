@@ -1,0 +1,42 @@
+-- Whether the local etcd, which is running, could start again. Maintenance and `finish --gate` ask before they rely on
+-- that. The safety gate does not: the member still votes.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local task = require "core.task"
+local causes = require "report.causes"
+local host = require "report.host"
+local problems = require "report.problems"
+local tables = require "util.tables"
+local tls_files = require "report.tls_files"
+
+local restart_check = {}
+
+-- A relative path, or one in a directory that does not exist here, may name a file that only etcd sees.
+local function is_visible(finding)
+	return fs.stat(finding.path:match "^/.*/" or finding.path) ~= nil
+end
+
+-- Those of the running launch do not matter: the restart may be what replaces them.
+local function next_tls_files(policy, state, f)
+	local me = tables.copy(f.me)
+	me.running = nil
+	local files = tls_files.inspect(policy, state, { me = me, data_dir = {} }, task.time())
+	files.findings = tables.filter(files.findings, is_visible)
+	return files
+end
+
+---Inspects this node now. Returns the first problem that prevents a start, as a line with its advice, and its cause.
+---@param policy Policy  with which etcd would start
+---@param state State
+---@param f Facts
+---@param except string?  a cause that the caller is about to remove
+---@return string?, string?
+function restart_check.obstacle(policy, state, f, except)
+	local found = host.inspect { policy = policy, facts = f, errors = {}, ready = true,
+		tls = next_tls_files(policy, state, f) }
+	for _, problem in ipairs(problems.of { facts = f, host = found }) do
+		if causes.of(problem).prevents_start and problem.cause ~= except then return problems.line(problem), problem.cause end
+	end
+end
+
+return restart_check
