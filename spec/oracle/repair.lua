@@ -22,6 +22,8 @@ local OWN = {
 	{ disk = "member", running = true, outvoted = true },
 	{ disk = "member", running = true, named = true },
 	{ disk = "member", cause = "outvoted", stopped = true },
+	{ disk = "member", running = true, cause = "damaged", irreversible = true },
+	{ disk = "member", cause = "outvoted", unanimous = true },
 	{ disk = "member", harm = "intact data is moved" },
 	{ disk = "member", running = true, cause = "operator", harm = "intact data is moved" },
 	{ disk = "member", running = true, outvoted = true, final = true, harm = "data is moved under a running etcd" },
@@ -59,7 +61,7 @@ local function facts(me, own, nodes, leader)
 		misconfigured = own.misconfigured }
 	if own.disk == "member" then f.data_dir.cluster_id, f.data_dir.member_id = cluster, build.id(me) end
 	f.repair = { cluster_id = cluster, cause = own.cause, stopped = own.stopped, spare = own.spare or 0,
-		preliminary = own.running and not own.final }
+		irreversible = own.irreversible, unanimous = own.unanimous, preliminary = own.running and not own.final }
 	return f
 end
 
@@ -67,9 +69,10 @@ local function permitted(...)
 	return gate.check(facts(...), { action = "repair" }) ~= nil
 end
 
-local function harm(nodes, leader)
-	local voters, copies, absent = 0, {}, false
+local function harm(nodes, leader, own)
+	local voters, copies, absent, alarmed = 0, {}, false, false
 	for name, node in pairs(nodes) do
+		alarmed = alarmed or node.named
 		voters = voters + (node.learner and 0 or 1)
 		absent = absent or name ~= "a" and (node.learner or not node.data)
 		if name ~= "a" and node.data and not node.learner and not node.named and not node.outvoted then
@@ -79,7 +82,9 @@ local function harm(nodes, leader)
 	local source = (copies.right or 0) > voters // 2 and "right" or (copies.hidden or 0) > voters // 2 and "hidden"
 	return not source and "no majority holds the same data"
 		or leader ~= "a" and nodes[leader].data ~= source and "wrong data is copied from the leader"
-		or absent and "the node cannot rejoin" or nil
+		or absent and "the node cannot rejoin"
+		or own.irreversible and alarmed and "two members stop for good without the lock"
+		or own.unanimous and copies[source] < voters - 1 and "another member's difference is blamed on this one" or nil
 end
 
 local function each_cluster(visit)
@@ -103,7 +108,7 @@ function repair.search()
 	each_cluster(function(nodes, leader)
 		for _, own in ipairs(OWN) do
 			nodes.a = { data = own.running and "own" or nil, outvoted = own.outvoted, named = own.named }
-			local of_cluster = harm(nodes, leader)
+			local of_cluster = harm(nodes, leader, own)
 			if not (own.harm and of_cluster) and permitted("a", own, nodes, leader) then -- one fault at a time
 				count = count + 1
 				if own.harm or of_cluster then harms[own.harm or of_cluster] = true end
@@ -159,8 +164,9 @@ repair.harms = {
 	["repair-needed"] = { "intact data is moved" },
 	survivors = { "the newest data is replaced by a stale copy" },
 	superseded = { "a replaced cluster is rebuilt" },
-	["one-repair"] = { "the node cannot rejoin" },
-	agreement = { "no majority holds the same data", "wrong data is copied from the leader" },
+	["one-repair"] = { "the node cannot rejoin", "two members stop for good without the lock" },
+	agreement = { "another member's difference is blamed on this one", "no majority holds the same data",
+		"wrong data is copied from the leader" },
 }
 
 return repair

@@ -127,7 +127,7 @@ bool rule_repair_needed(const struct view *v, const struct plan *p, struct why *
 
 	(void)p;
 	if (v->data.state == DATA_DAMAGED || (own && is_wrong(v, own)) ||
-	    (v->repair.cause && !v->me.running))
+	    v->repair.irreversible || (v->repair.cause && !v->me.running))
 		return true;
 	return rule_no(why, "nothing shows that this node's data is damaged or differs from the "
 			    "majority's; to rebuild it anyway, pass `--override repair-needed`");
@@ -188,6 +188,11 @@ bool rule_one_repair(const struct view *v, const struct plan *p, struct why *why
 
 	(void)p;
 	for (const struct probe *q = v->witnesses; q; q = q->next) {
+		/* Without the lock, two may stop at once, and must then be able to start again. */
+		if (v->repair.irreversible && v->me.running && q->alarmed)
+			return rule_no(why,
+			    "an alarm rules out the maintenance lock, and this etcd could not "
+			    "start again if another member stopped too; clear the alarm first");
 		for (size_t j = 0; j < q->list.n; j++) {
 			const struct member *m = &q->list.at[j];
 
@@ -235,6 +240,10 @@ bool rule_agreement(const struct view *v, const struct plan *p, struct why *why)
 		const struct member *m = &v->roster->at[i];
 		uint64_t leader = leader_of(v, m);
 
+		if (v->repair.unanimous && m != own && !in_majority(v, m))
+			return rule_no(why,
+			    "the other members have not all confirmed the same data, so this "
+			    "node's may be intact");
 		if (!in_majority(v, m))
 			continue;
 		agreed = true;

@@ -445,6 +445,8 @@ static void read_repair(struct reader *r, struct view *v)
 	v->repair.cluster = field_id(r, "cluster_id");
 	v->repair.cause = field_text(r, "cause");
 	v->repair.stopped = field_flag(r, "stopped");
+	v->repair.irreversible = field_flag(r, "irreversible");
+	v->repair.unanimous = field_flag(r, "unanimous");
 	v->repair.preliminary = field_flag(r, "preliminary");
 	field_number(r, "spare", &v->repair.spare);
 	lua_pop(r->L, 1);
