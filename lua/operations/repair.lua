@@ -2,6 +2,7 @@
 --
 -- Invariant: data is only renamed, never deleted, and only while etcd is stopped here, every other member is a running
 -- voter, and a majority of the voters has just shown the same hash. The safety gate checks that; see src/gate/repair.c.
+-- An etcd that could not start again is stopped only under the lock, since a later refusal cannot bring it back.
 --
 -- The caller runs `review`, takes the operation lock, calls `hand_over`, stops etcd and calls `move`. The node is then
 -- empty and joins like any node that lost its disk. `conclude` clears the alarm. The move is the only step that commits
@@ -19,10 +20,14 @@ local comparison = require "reconcile.observe.comparison"
 local disruption = require "operations.disruption"
 local gateway = require "etcd.gateway"
 local installer = require "etcd.storage.installer"
+local live_damage = require "report.live_damage"
 local maintenance = require "config.maintenance"
+local missing_files = require "etcd.storage.missing_files"
 local observe = require "reconcile.observe.observe"
 local plan = require "sdk.plan"
 local reprobe = require "reconcile.observe.reprobe"
+local restart_check = require "report.restart_check"
+local snapshot = require "etcd.snapshot"
 local succession = require "standing.succession"
 
 local repair = {}
@@ -38,12 +43,16 @@ local WAS_AHEAD = "this node's database was ahead of the other members at an ear
 ---@field cause "damaged"|"outvoted"|"alarm"|"operator"
 ---@field reason string
 ---@field stopped boolean?  etcd was running, and is stopped for this repair
+---@field irreversible boolean?  etcd serves the right data, but could not start again
+---@field unanimous boolean?  the data only differs from some member's, so all the others must agree
 ---@field manual boolean?  an operator asked, so policies.rules.repair is not consulted
 
 ---@class RepairFacts
 ---@field cluster_id Id?  that the data belongs to, even if it is damaged
 ---@field cause string
 ---@field stopped boolean?
+---@field irreversible boolean?
+---@field unanimous boolean?
 ---@field preliminary boolean?  etcd may still be running
 ---@field spare number  bytes that stay free after the copy
 
@@ -69,21 +78,40 @@ local function own_id(f)
 	return f.data_dir.member_id or member and member.id
 end
 
----Returns a request if the facts show that this node's data is wrong.
+-- etcd would start without its last WAL segment, and vote as if it had never had those entries.
+local function damage_of(run, f)
+	local data = f.data_dir
+	if data.state == "damaged" then return not data.misconfigured and data.why end
+	if f.me.running then return (live_damage.find(run.place, f) or {}).why end
+	if data.state ~= "member" or data.locked then return nil end
+	local why, database_only = missing_files.find(run.place)
+	return not database_only and why
+end
+
+---Returns a request if this node's files show that etcd must not start on them, whether or not it is running.
+---@param run Run
 ---@param f Facts
 ---@return RepairRequest?
-function repair.needed(f)
-	local data, member, running = f.data_dir, repair.member(f), f.me.running ~= nil
-	if data.state == "damaged" and not data.misconfigured then
-		return { cause = "damaged", reason = "the local data is damaged: " .. data.why, stopped = running }
-	end
-	if not member or not f.cluster or data.state ~= "member" then return nil end
-	if clusters.divergence(member, f.probes) == "outvoted" then
+function repair.damaged(run, f)
+	local why, running = damage_of(run, f), f.me.running ~= nil
+	if not why then return nil end
+	return { cause = "damaged", reason = "the local data is damaged: " .. why, stopped = running, irreversible = running }
+end
+
+---Returns a request if this node's data is wrong or damaged.
+---@param run Run
+---@param f Facts
+---@return RepairRequest?
+function repair.needed(run, f)
+	local data, running = f.data_dir, f.me.running ~= nil
+	local member = (data.state == "member" or data.state == "damaged" and running) and repair.member(f)
+	if member and clusters.divergence(member, f.probes) == "outvoted" then
 		return { cause = "outvoted", reason = "the local data differs from the majority's", stopped = running }
 	end
-	if clusters.has_alarm(f.cluster, "CORRUPT", member.id) then
+	if member and clusters.has_alarm(f.cluster, "CORRUPT", member.id) then
 		return { cause = "alarm", reason = "alarm CORRUPT names the local member", stopped = running }
 	end
+	return repair.damaged(run, f)
 end
 
 ---@param state State
@@ -123,7 +151,7 @@ end
 local function authorize(run, f, request, preliminary)
 	local cluster_id = succession.cluster_of(run, f.data_dir)
 	f.repair = { cluster_id = cluster_id, cause = request.cause, stopped = request.stopped, preliminary = preliminary,
-		spare = spare_bytes(run, f) }
+		irreversible = request.irreversible, unanimous = request.unanimous, spare = spare_bytes(run, f) }
 	f.superseded_by = succession.recorded(run.state, cluster_id)
 	local asked, member_id = plan.of("repair", request.reason), own_id(f)
 	local permit, message, rule = gate.check(f, asked, run.overrides)
@@ -155,6 +183,35 @@ local function consult_rule(run, f, request)
 	return decision or plan.of("refuse", message or "policies.rules.repair does not ask for a repair")
 end
 
+-- Returns why a difference from all the other members would not show that the local data is the wrong one.
+local function doubt_about_others(run, f)
+	if comparison.may_be_copied(run, f.cluster) then
+		return "a member that differs from this one joined later, and may only have copied another's data"
+	end
+	local own = f.me.etcd_version -- the policy may give it without the patch number
+	for _, probe in pairs(own and f.probes or {}) do
+		if probe.verdict == "quorum" and ("%s."):format(probe.version):find(own .. ".", 1, true) ~= 1 then
+			return "the members run different etcd versions, which can compute different hashes for the same data"
+		end
+	end
+end
+
+-- Returns why no new member could take the place of the running one. Any of the others may have to send it a snapshot,
+-- which some versions cannot do once their database file is deleted.
+local function obstacle_to_rejoin(run, f)
+	local own = own_id(f)
+	local obstacle = disruption.obstacle(run, f, "a repair", own)
+		or restart_check.obstacle(run.configured or run.policy, run.state, f, "cannot-restart")
+	if obstacle then return obstacle end
+	for _, member in ipairs(f.cluster.members) do
+		local probe = member.id ~= own and clusters.answered(member, f.probes, "quorum")
+		if probe then
+			local _ <close>, message = snapshot.open(gateway.via(run, f.cluster), probe.client_url, member.client_urls)
+			if message then return message end
+		end
+	end
+end
+
 ---(waits) Decides whether the repair may begin. Changes no data, and etcd may be running.
 ---@param run Run  thorough
 ---@param f Facts  of the caller alone, because the comparison adds to them
@@ -164,6 +221,8 @@ function repair.review(run, f, request)
 	local decision = request.manual and plan.of("repair", request.reason) or consult_rule(run, f, request)
 	if decision.action ~= "repair" then return decision end
 	local _, refusal = authorize(run, f, request, true)
+	refusal = refusal or request.unanimous and doubt_about_others(run, f)
+		or request.irreversible and not run.overrides["one-repair"] and obstacle_to_rejoin(run, f) or nil
 	return refusal and plan.wait(refusal, { cause = f.paused and "paused" or nil }) or decision
 end
 
@@ -172,9 +231,14 @@ end
 ---(waits) Transfers leadership to a member of the majority, if the local etcd leads. Call it after `review`.
 ---@param run Run
 ---@param f Facts
+---@param request RepairRequest
+---@param lock OperationLock
 ---@return string? obstacle  why etcd must not be stopped
-function repair.hand_over(run, f)
-	return disruption.step_down(run, f, own_id(f), "before the repair")
+function repair.hand_over(run, f, request, lock)
+	local obstacle = disruption.step_down(run, f, own_id(f), "before the repair")
+	if obstacle or not request.irreversible or run.overrides["one-repair"] then return obstacle end
+	return disruption.obstacle(run, reprobe(run, f), "a repair", own_id(f)) -- hashing may have taken minutes
+		or not lock:may_start() and "the cluster-wide maintenance lock has expired" or nil
 end
 
 local function await_permit(run, request)

@@ -25,7 +25,7 @@ local abort = exit.aborter "cannot repair: "
 
 -- Returns why the supervisor's etcd is down, if the new member would fail in the same way.
 local function other_fault(run, f)
-	if f.me.running or repair.needed(f) or run.overrides["repair-needed"] then return nil end
+	if f.me.running or repair.needed(run, f) or run.overrides["repair-needed"] then return nil end
 	local report = takeover.offered(run.policy.state_dir) and run.state:recall "supervise"
 	local last = type(report) == "table" and report.last_exit
 	return type(last) == "table" and NOT_DAMAGE[last.class] and tostring(last.reason) or nil
@@ -40,12 +40,12 @@ local function review(run)
 		return log.error(("cannot repair: etcd is down for another reason than its data: %s. To rebuild the data anyway, "
 			.. "pass `--override repair-needed`"):format(fault))
 	end
-	local request = repair.needed(f)
+	local request = repair.needed(run, f)
 		or { cause = "operator", reason = "an operator requested a rebuild of the local data", stopped = running }
 	request.manual = true
 	local decision = repair.review(run, f, request)
 	if decision.action ~= "repair" then return log.error("cannot repair: " .. decision.reason) end
-	request = repair.needed(f) or request -- the hashes may have shown the cause
+	request = repair.needed(run, f) or request -- the hashes may have shown the cause
 	request.manual = true
 	return request, f
 end
@@ -108,7 +108,7 @@ local function act(policy, options)
 	local run <close> = runs.command(policy, options, { state = node.state })
 	local lock <close>, request, f = await_lock(run, node.supervised)
 	if not lock then return request end
-	local obstacle = repair.hand_over(run, f)
+	local obstacle = repair.hand_over(run, f, request, lock)
 	if obstacle then return abort(exit.REFUSED, obstacle) end
 	ok, message = node:stop_etcd()
 	if not ok then return abort(exit.FAILED, message) end

@@ -309,4 +309,12 @@ function comparison.hashes_differ(run, cluster)
 	return of_members(recorded_hashes(run), cluster) ~= nil
 end
 
+---Returns whether the local member has differed from a current member that joined after it.
+---@param run Run
+---@param cluster Cluster
+---@return boolean
+function comparison.may_be_copied(run, cluster)
+	return of_members(recorded_copies(run), cluster) ~= nil
+end
+
 return comparison

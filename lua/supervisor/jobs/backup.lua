@@ -259,6 +259,14 @@ function backup:delays_removal(f, member)
 	return self.removal.task ~= nil
 end
 
+---(waits) Takes a backup, if this node has a store that it may write to. Returns why that failed, or nil.
+---@param f Facts
+---@return string?
+function backup:before_repair(f)
+	if not self:wanted(f) or self:take(f) then return nil end
+	return "a backup must come first, but " .. self.failures.message
+end
+
 -- Cancels the backups in progress, which are then due again.
 function backup:stop()
 	self.scheduled:cancel()

@@ -10,6 +10,7 @@ local backoff = require "util.backoff"
 local clusters = require "facts.clusters"
 local job = require "supervisor.job"
 local observe = require "reconcile.observe.observe"
+local pending_launch = require "launch.pending"
 local procedure = require "operations.repair"
 local reprobe = require "reconcile.observe.reprobe"
 local runs = require "reconcile.runs"
@@ -21,12 +22,15 @@ local supervised = require "reconcile.supervised"
 ---@field private moved boolean?  the current operation has moved the data
 ---@field private refused boolean?  the rule leaves it to an operator
 ---@field private retry_at number  on the monotonic clock
-local repair = job.class(function(services)
-	return { tracker = services.operations:track("repair", "repair the local member"), retry_at = 0 }
+---@field private backup BackupJob
+---@field private backed_up number?  when the backup before the next repair was complete, on the monotonic clock
+local repair = job.class(function(services, earlier_jobs)
+	return { tracker = services.operations:track("repair", "repair the local member"), retry_at = 0,
+		backup = earlier_jobs.backup }
 end)
 function repair.needs_policy(policy) return policy.keep.repair end
 
-local START_TIMEOUT, RETRY_AFTER_ABORT = 10, 30 -- seconds
+local START_TIMEOUT, RETRY_AFTER_ABORT, BACKUP_VALID = 10, 30, 3600 -- seconds
 local IDLE_FACTOR = 10 -- a refused review may have hashed every member's keyspace; it is repeated this much later
 
 local function thorough_run(services)
@@ -34,31 +38,58 @@ local function thorough_run(services)
 		{ overrides = services.run.overrides, words = services.run.words })
 end
 
----Returns the operation if the repair may begin and the lock is free.
+---@private
+function repair:permitted(run, f, request)
+	local decision = procedure.review(run, f, request)
+	self.refused, self.moved = decision.action == "refuse", nil
+	return decision.action == "repair" or self.tracker:wait(decision.reason, "warn", decision.cause)
+end
+
 ---@private
 ---@return Operation?
-function repair:begin(run, f, request)
-	local decision, member = procedure.review(run, f, request), procedure.member(f)
-	self.refused, self.moved = decision.action == "refuse", nil
-	if decision.action ~= "repair" then return self.tracker:wait(decision.reason, "warn", decision.cause) end
-	return self.tracker:begin(f, request.reason, { member = member and member.id })
+function repair:lock(f, request)
+	return self.tracker:begin(f, request.reason, { member = (procedure.member(f) or {}).id })
 end
 
 -- Beside a running etcd ---------------------------------------------------------------------------
 
+---(waits) Tries the command that would start the new member, and takes a backup. Returns whether both worked.
+---@private
+function repair:take_precautions(f)
+	local _, launch, failure = pending_launch.of(self.services.run, f)
+	if launch and not self.services.fallback:rejection(launch) then failure = self.services.rolling:try(launch) end
+	if not failure and not (self.backed_up and task.now() < self.backed_up + BACKUP_VALID) then
+		failure = self.backup:before_repair(f)
+		self.backed_up = not failure and task.now() or nil
+	end
+	return not failure or self.tracker:wait(failure, "warn")
+end
+
+---(waits) Probes again. Returns the request and the facts, if a repair is still needed and may begin.
+---@private
+---@return RepairRequest?, Facts
+function repair:confirm(seen)
+	local run = self.services.run
+	local f = reprobe(run, seen)
+	local request, began = procedure.needed(run, f), task.now()
+	local permitted = request and self:permitted(run, f, request)
+	self.retry_at = task.now() + IDLE_FACTOR * (task.now() - began)
+	return permitted and request or nil, f
+end
+
 ---@private
 function repair:stop_etcd(seen)
-	local run, began = self.services.run, task.now()
-	local f = reprobe(run, seen)
-	local request = procedure.needed(f)
-	local operation = request and self:begin(run, f, request)
-	self.retry_at = task.now() + IDLE_FACTOR * (task.now() - began)
-	if not request or not operation then return end
+	local run, request, f = self.services.run, self:confirm(seen)
+	if not request or request.irreversible and not self:take_precautions(f) then return end
+	local operation = self:lock(f, request)
+	if not operation then return end
 	local _ <close> = setmetatable({}, { __close = function() return self.pending or operation:cancel() end })
-	local obstacle = procedure.hand_over(run, f)
+	if request.irreversible then request, f = self:confirm(self.services.history.facts) end
+	if not request then return end
+	local obstacle = procedure.hand_over(run, f, request, operation.lock)
 	if obstacle then return self.tracker:wait(obstacle, "warn") end
 	log.warn("stopping etcd to repair the local member: " .. request.reason)
-	request.stopped = true
+	request.stopped, self.backed_up = true, nil
 	self.pending = { request = request, member_id = f.data_dir.member_id }
 	self.services.etcd:restart()
 end
@@ -88,18 +119,26 @@ function repair:step(f)
 		operation:finish(false, "the new member did not become a healthy voter in time; the node keeps trying to join")
 	end
 	if self.tracker:current() then return end
-	if not self.services.policy.keep.repair or f.data_dir.state ~= "member" or not procedure.needed(f) then
-		self.refused = nil
+	local inspected = f.me.running or f.data_dir.state == "member"
+	if not self.services.policy.keep.repair or not inspected or not procedure.needed(self.services.run, f) then
+		self.refused, self.backed_up = nil, nil
 		return self.tracker:wait(nil)
 	end
 	if task.now() >= self.retry_at then self:stop_etcd(f) end
 end
 
+---@return RepairRequest?
+local function request_after(exit)
+	if exit.class == "data" then return { cause = "damaged", reason = "the local data is damaged: " .. exit.cause } end
+	if exit.class ~= "inconsistent" then return nil end
+	return { cause = "outvoted", unanimous = true,
+		reason = "the local data failed etcd's initial corruption check, and all other members agree" }
+end
+
 function repair:exited(exit)
-	local f = self.services.history.facts
-	if exit.class ~= "data" or not self.services.policy.keep.repair or not f or not f.data_dir.member_id then return end
-	self.pending = { request = { cause = "damaged", reason = "the local data is damaged: " .. exit.cause },
-		member_id = f.data_dir.member_id }
+	local f, request = self.services.history.facts, request_after(exit)
+	if not request or not self.services.policy.keep.repair or not f or not f.data_dir.member_id then return end
+	self.pending = { request = request, member_id = f.data_dir.member_id }
 	return true
 end
 
@@ -111,7 +150,7 @@ function repair:request_for(f)
 	local pending = self.pending
 	if not self.services.policy.keep.repair then return nil end
 	if pending and pending.member_id == f.data_dir.member_id then return pending.request end
-	return f.data_dir.state == "damaged" and procedure.needed(f) or nil
+	return procedure.damaged(self.services.run, f)
 end
 
 -- After a power cut the other members may need a moment. Returns the operation, or nil and what is still requested.
@@ -120,8 +159,9 @@ function repair:await_turn(run)
 	return backoff.retry(task.now() + START_TIMEOUT, function()
 		local f = observe.look(run)
 		local request = self:request_for(f)
-		local operation = request and self:begin(run, f, request)
-		return request and not operation and not self.refused and self.services.policy.interval, operation, request
+		local operation = request and self:permitted(run, f, request) and self:lock(f, request)
+		local waits = request and not operation and not self.refused and not request.unanimous -- etcd's next start retries
+		return waits and self.services.policy.interval, operation, request
 	end)
 end
 

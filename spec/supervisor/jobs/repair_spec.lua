@@ -17,16 +17,18 @@ describe("the repair job", function()
 			["reconcile.runs"] = { observing = function() return setmetatable({}, { __close = function() end }) end },
 			["reconcile.observe.observe"] = { look = function() return f end },
 			["operations.repair"] = {
-				needed = function() return model.cause and { cause = model.cause, reason = "it is wrong" } end,
+				needed = function()
+					return model.cause and { cause = model.cause, reason = "it is wrong", irreversible = model.irreversible }
+				end,
 				review = function() return { action = model.decision, reason = "the rule says so" } end,
-				member = function() end, last = function() end, hand_over = function() end,
+				damaged = function() end, member = function() end, last = function() end, hand_over = function() end,
 				move = function()
 					if model.refusal then return nil, model.refusal end
 					model.moves = model.moves + 1
 					return f
 				end,
 			},
-		}).new(services)
+		}).new(services, { backup = { before_repair = function() return model.backup() end } })
 	end)
 
 	local function crash(class) return job:exited { class = class, cause = "etcd exited" } end
@@ -57,6 +59,29 @@ describe("the repair job", function()
 		assert.is_nil(job:prepare(f))
 		job:step(f)
 		assert.same({ 1, false, "b is down" }, { #services.etcd.restarts, lock.held, job:report().error })
+	end)
+
+	it("stops an etcd that could not restart only after a backup, and a second review under the lock", function()
+		local backups = 0
+		local function attempt(backup)
+			job.retry_at, model.decision, model.backup = 0, "repair", backup
+			job:step(f)
+			return #services.etcd.restarts
+		end
+		local function lose_a_member() backups, model.decision = backups + 1, "wait" end
+		model.cause, model.irreversible = "damaged", true
+		assert.equal(0, attempt(function() return "the store is down" end))
+		assert.equal("the store is down", job:report().detail)
+		assert.same({ 0, false }, { attempt(lose_a_member), lock.held })
+		assert.same({ 1, 1 }, { attempt(lose_a_member), backups })
+	end)
+
+	it("starts etcd again, without an operator, if a failed corruption check leads to no repair", function()
+		model.decision = "wait"
+		crash "inconsistent"
+		assert.same({}, job:prepare(f))
+		assert.is_nil(job:prepare(f))
+		assert.equal(0, model.moves)
 	end)
 
 	it("forgets a request whose stop never came", function()
