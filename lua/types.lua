@@ -8,7 +8,7 @@
 -- SPDX-License-Identifier: MIT
 
 ---@alias Code "timeout"|"refused"|"unreachable"|"dns"|"tls"|"auth"|"denied"|"missing"|"conflict"|"throttled"|"http"|"parse"|"io"|"quorum"|"gate"|"spawn"|"cancelled"|"usage"|EngineCode
----@alias EngineCode "decrypt"|"full"  no script sees or returns these
+---@alias EngineCode "decrypt"|"full"|"unarchived"  no script sees or returns these
 ---@alias Id string decimal, unsigned 64 bits
 
 ---@class Instance             a machine, as the provider tells of it
@@ -244,6 +244,7 @@
 ---@field marker_tag string?   of the version that was read, for a conditional write
 ---@field marker_configured boolean  the policy has a marker
 ---@field marker_unknown string?  why it could not be read: it is not known then whether there is one
+---@field marker_named boolean?  that message already says that it is about the bootstrap marker
 ---@field backups BackupFacts?  only without data and without a cluster to join; nil: the policy has no store
 ---@field previous_cluster {evidence: string, advice: string}?  why a cluster may have existed before, and what to do
 ---@field restore RestoreFacts?  with backup.restore = "auto", if the store has a backup and no cluster has quorum
@@ -342,6 +343,7 @@
 ---@field exec string[]?       standby: what run becomes once the outputs are written; without it run ends with 0
 ---@field exit integer?        fail: 5 for two clusters, default 4; wait: the status at the deadline, default 3
 ---@field advice string?       wait, fail, start: what a person can do about it; diagnose tells it
+---@field fault string?        fail: the reason without its advice; not read from a script
 ---@field cause string?        wait, fail: the cause code of the problem behind it
 ---@field warn boolean?        it is logged as a warning
 ---@field row integer?         of steady's plans: the row of the decision table, for diagnose to name it
@@ -359,6 +361,7 @@
 ---@class Refusal              of the gate
 ---@field rule string
 ---@field message string       what was seen, and what to do
+---@field standalone boolean?  the message also says what cannot be done
 ---@class Turn                 what is made of one look; see reconcile/reconcile.lua
 ---@field facts Facts
 ---@field plan Plan
@@ -903,7 +906,7 @@ function gate.actions() end
 ---@param facts Facts
 ---@param plan Plan
 ---@param overrides table<string, boolean>?
----@return Permit|nil, string?, string?  permit | nil, message, rule
+---@return Permit|nil, string?, string?, true?  permit | nil, message, rule, standalone (see Refusal)
 function gate.check(facts, plan, overrides) end
 --- The rules in their order; `actions`: for which they are asked.
 ---@return {name: string, override: boolean, actions: table<string, boolean>}[]
@@ -950,7 +953,7 @@ function gate.restore_blocked(facts) end
 
 ---Returns why the rule foreign-cluster would refuse to add this node, or nil.
 ---@param facts Facts
----@return string?
+---@return string? message, string? fault, string? advice  the whole, and its two parts
 function gate.foreign_cluster(facts) end
 
 ---@class core.net
@@ -1008,6 +1011,9 @@ function seam.call(name, f, ...) end
 --- Returns whether the caller runs under task.pure.
 ---@return boolean
 function seam.pure() end
+--- Returns how many calls task.pure has refused so far.
+---@return integer
+function seam.refusals() end
 
 ---@class core.libraries
 local libraries = {}

@@ -1,7 +1,6 @@
 -- `restore --prefix`: copies missing keys from a backup into the running cluster. It does not lock the state directory
 -- or touch the data directory, so it works beside the supervisor.
 -- SPDX-License-Identifier: MIT
-local advice = require "restore.advice"
 local changes = require "backup.archive.changes"
 local clusters = require "facts.clusters"
 local common = require "cli.backup_common"
@@ -42,12 +41,6 @@ local function misuse(policy, options)
 		and ("--prefix: %s (policy key keep.prefix) holds etcd-bootstrap's own keys, which are never restored"):format(own)
 end
 
--- The advice in a refusal is written for a restore that replaces the node's data.
-local function adapt_advice(message)
-	return (tostring(message):gsub("To restore it anyway, first move the state directory.*",
-		"To copy keys from it anyway, download it and pass the file"))
-end
-
 ---@return StagedSnapshot?, string?, integer? status
 local function stage(run, f, options, dir)
 	local choice, message, status = request.resolve(run, f, options)
@@ -57,9 +50,9 @@ local function stage(run, f, options, dir)
 		staged, message = restore.download(choice.from, dir)
 	else
 		staged, message = replay.stage(run, choice.point,
-			{ dir = dir, allow_mismatch = options.allow_mismatch, etcd = options.etcd })
+			{ dir = dir, allow_mismatch = options.allow_mismatch, etcd = options.etcd, spell = choice.history.spell })
 	end
-	return staged, message and advice.complete(run.policy, options, message), exit.FAILED
+	return staged, message, exit.FAILED
 end
 
 ---@param counts KeyCounts
@@ -148,7 +141,7 @@ end
 ---@return integer status
 local function copy(run, f, options, dir)
 	local staged <close>, message, status = stage(run, f, options, dir)
-	if not staged then return abort(status, adapt_advice(message)) end
+	if not staged then return abort(status, message) end
 	if stored_alarms.corrupt(staged.file) then
 		log.warn "the snapshot contains a CORRUPT alarm: when it was saved, the members' data differed. Check the keys"
 	end

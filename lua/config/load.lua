@@ -14,6 +14,7 @@ local seam = require "core.seam"
 local source = require "util.source"
 local standby = require "util.standby"
 local syntax_errors = later "config.syntax_errors"
+local stdlib = require "config.stdlib"
 local task = require "core.task"
 local validate = require "config.validate"
 
@@ -32,8 +33,9 @@ end
 -- It names a field that is nil, and cannot know that the field is to come from the command line.
 local function told(path, raised, args)
 	local text = guarded.raised(raised)
-	if text:find '^[^\n]-:%d+: unknown name "[^\n]*$' or text:find '^[^\n]-:%d+: cannot assign global "[^\n]*$' then
-		text = syntax_errors.reword(path, source.texts[path] or "", text, { policy = true })
+	local global = not text:find "\n" and stdlib.global_error(text)
+	if global then
+		text = syntax_errors.reword(path, source.texts[path] or "", text, { policy = true, unknown = global.unknown })
 	end
 	local name = args and text:match "a nil value %(field '([%w_]+)'%)"
 	if name and args[name] == nil and (source.texts[path] or ""):find("%f[%w_]args%." .. name .. "%f[^%w_]") then
@@ -73,6 +75,7 @@ local function run(what, chunk, allow_io)
 	local messages, calls = {}, { left_out = {} }
 	while true do
 		modules.calls, calls.count = calls, 0
+		local refusals = seam.refusals()
 		local fine, result
 		if allow_io and not messages[1] then
 			fine, result = task.guard(PATIENCE, chunk)
@@ -80,7 +83,7 @@ local function run(what, chunk, allow_io)
 			fine, result = task.pure(what, PATIENCE, chunk)
 		end
 		if fine then return true, result, messages end
-		local known = type(result) ~= "string" or result == messages[#messages] or allow_io and result:find(what, 1, true)
+		local known = type(result) ~= "string" or result == messages[#messages] or allow_io and seam.refusals() > refusals
 		if not known then messages[#messages + 1] = result end
 		if known or calls.count == 0 or #messages == MOST then
 			return false, messages[1] and in_order(messages) or result, messages

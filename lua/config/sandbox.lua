@@ -61,7 +61,8 @@ local function resolve(globals, name)
 	if found == nil then
 		local hint = INSTEAD[name] and "; " .. INSTEAD[name] or nearest.hint(name, known_names(globals))
 		if hint == "" then hint = "; check the spelling, or declare it with `local`" end
-		error(why or ("unknown name %q%s"):format(name, hint), 2)
+		if why then error(why, 2) end
+		stdlib.raise { message = ("unknown name %q%s"):format(name, hint), unknown = tostring(name) }
 	end
 	globals[name] = found
 	return found

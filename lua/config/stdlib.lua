@@ -38,11 +38,32 @@ local function call_with_handler(f, handler, ...)
 	return false, handler(results[2])
 end
 
-local function refuse_global(_, name)
-	error(("cannot assign global %q; declare it with `local %s`"):format(tostring(name), tostring(name)), 2)
+local stdlib = {}
+
+---@class GlobalError
+---@field message string  without the place
+---@field unknown string?  the name that was read; nil for an assignment
+
+local last_error ---@type GlobalError?
+
+---Raises an error about a global, at the script's line. Only a metamethod of its _ENV may call this.
+---@param problem GlobalError
+function stdlib.raise(problem)
+	last_error = problem
+	error(problem.message, 3)
 end
 
-local stdlib = {}
+---Returns the GlobalError behind what a script has raised. That is a string, since the script may catch it.
+---@param raised string
+---@return GlobalError?
+function stdlib.global_error(raised)
+	return last_error and raised:sub(-#last_error.message) == last_error.message and last_error or nil
+end
+
+local function refuse_global(_, name)
+	name = tostring(name)
+	stdlib.raise { message = ("cannot assign global %q; declare it with `local %s`"):format(name, name) }
+end
 
 ---Returns an _ENV that has the standard library and `globals`, and refuses assignments.
 ---@param globals table<string, any>  receives the standard library

@@ -105,7 +105,7 @@ local function advice(text, number, problem, options)
 	if problem:find "^malformed number" then
 		return number, 'this is not a number; put it in quotes, as in "10.0.0.11" or "10m"'
 	end
-	local name = problem:match '^unknown name "(%a+)"'
+	local name = options.unknown
 	local constant = name and CONSTANTS[name:lower()]
 	if constant and not (lines[number] or ""):find(name .. "%s*[=.]") then
 		return number, ("unknown name %q; write %s"):format(name, constant)
@@ -127,7 +127,8 @@ end
 ---@param path string
 ---@param text string  of the file
 ---@param message string
----@param options {policy: boolean?, typed: boolean?}?  it is the policy file; it was just typed, so it may be quoted
+---@param options {policy: boolean?, typed: boolean?, unknown: string?}?  it is the policy file; it was just typed, so
+---it may be quoted; the undefined global that the error is about
 ---@return string
 function syntax_errors.reword(path, text, message, options)
 	local place, number, problem = message:match "^([^\n]-):(%d+): (.*)$"

@@ -48,6 +48,7 @@ end
 ---@param o {url: string, method: string?, body: string|function|nil, timeout: number?, keep: boolean?, once: boolean?}
 ---keep: the request changes no data, so it may be repeated. once: it may use a kept connection, but is never repeated
 ---@return {status: integer, headers: table<string,string>, body: string}|nil, string?, Code?
+---@return integer? status  the HTTP status of a failed login
 function gateway.request(via, endpoint, o)
 	if via.login and via.login.renew_at then login.refresh(via.login, endpoint, via.api) end
 	local response, why, code
@@ -59,9 +60,9 @@ function gateway.request(via, endpoint, o)
 	if not response or response.status < 400 or not via.login or not login.wanted(gateway.said(response)) then
 		return response, why, code
 	end
-	local ok
-	ok, why, code = login.renew(via.login, { endpoint }, via.api)
-	if not ok then return nil, via.login.user and why or ("%s (%s)"):format(why, gateway.said(response)), code end
+	local ok, status
+	ok, why, code, status = login.renew(via.login, { endpoint }, via.api)
+	if not ok then return nil, via.login.user and why or ("%s (%s)"):format(why, gateway.said(response)), code, status end
 	return send(via, o)
 end
 
@@ -70,23 +71,23 @@ end
 ---@param path string
 ---@param body table|fun(): table  a function is called for each attempt
 ---@param options {repeatable: boolean}?  repeatable: sending the request twice does no harm
----@return table|nil answer, string?, Code?
+---@return table|nil answer, string?, Code?, integer? status  the HTTP status of a failure
 function gateway.call(via, path, body, options)
 	local keep = REPEATABLE[path] or options and options.repeatable
 	local why, code = "no cluster member is reachable; run etcd-bootstrap status to see the state of each member", "quorum"
 	local function encoded() return json.encode(type(body) == "function" and body() or body) end
 	for _, endpoint in ipairs(via.endpoints) do
 		local url = endpoint .. via.api .. path
-		local response
-		response, why, code = gateway.request(via, endpoint, { url = url, body = encoded, keep = keep })
+		local response, status
+		response, why, code, status = gateway.request(via, endpoint, { url = url, body = encoded, keep = keep })
 		local answer = response and response.status == 200 and json.decode(response.body)
 		if type(answer) == "table" then return answer end
 		if response then
 			local denied = response.status == 401 or response.status == 403
 			return nil, ("the etcd request to %s failed with HTTP status %d: %s")
-				:format(url, response.status, gateway.said(response)), denied and "auth" or "http"
+				:format(url, response.status, gateway.said(response)), denied and "auth" or "http", response.status
 		elseif code ~= "refused" then
-			return nil, why, code
+			return nil, why, code, status
 		end
 	end
 	return nil, why, code

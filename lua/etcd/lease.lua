@@ -91,9 +91,10 @@ end
 ---@param via Via
 ---@param key string  in base64
 ---@return table|false|nil, string?, Code?
+---@return integer? status  the HTTP status of a failure
 function lease.read(via, key)
-	local range, message, code = gateway.call(via, "/kv/range", { key = key })
-	if not range then return nil, message, code end
+	local range, message, code, status = gateway.call(via, "/kv/range", { key = key })
+	if not range then return nil, message, code, status end
 	local pair = range.kvs and range.kvs[1]
 	if not pair then return false end
 	local text = type(pair.value) == "string" and crypto.unbase64(pair.value)

@@ -95,7 +95,7 @@ local function renewal_time(token)
 	return lifetime and lifetime > 1 and task.now() + lifetime / 2 or nil
 end
 
--- What a member answered to the password -> true | nil, message, code
+-- What a member answered to the password -> true | nil, message, code, HTTP status
 local function conclude(l, url, response)
 	local text = login.said(response)
 	if response.status == 200 then
@@ -117,7 +117,7 @@ local function conclude(l, url, response)
 			:format(l.user, l.file, url, text), "auth"
 	end
 	return nil, ("etcd login as %s on %s failed with HTTP status %d: %s")
-		:format(l.user, url, response.status, text), "http"
+		:format(l.user, url, response.status, text), "http", response.status
 end
 
 local function ask(l, url, secret)
@@ -140,7 +140,7 @@ end
 
 -- (waits) Log in at the first of these client URLs that says yes or no; l.token is the token then, nil where
 -- etcd wants none after all.  A password that was refused is left alone for a minute, unless it is another.
----@return true|nil, string?, Code?
+---@return true|nil, string?, Code?, integer? status  the HTTP status, with the code "http"
 function login.renew(l, endpoints, api)
 	if not l.user then
 		return nil, "etcd requires a login; set etcd.user and etcd.password_file in the policy", "auth"
@@ -149,12 +149,12 @@ function login.renew(l, endpoints, api)
 	if not secret then return nil, why, code end
 	if secret == l.refused and task.now() < l.again then return nil, l.why, "auth" end
 	warn_of_clear_text(l)
-	local ok
+	local ok, status
 	why, code = ("cannot log in to etcd at %s: the policy key `etcd.scheme` allows sending the password only to %s:// "
 		.. "client URLs"):format(table.concat(endpoints, ", "), l.scheme), "auth"
 	for _, endpoint in ipairs(endpoints) do
 		if endpoint:sub(1, #l.scheme + 1) == l.scheme .. ":" then
-			ok, why, code = ask(l, endpoint .. (api or "/v3") .. "/auth/authenticate", secret)
+			ok, why, code, status = ask(l, endpoint .. (api or "/v3") .. "/auth/authenticate", secret)
 			if ok then return true end
 			if code == "auth" then
 				l.refused, l.why, l.again = secret, why, task.now() + AGAIN
@@ -162,7 +162,7 @@ function login.renew(l, endpoints, api)
 			end
 		end
 	end
-	return nil, why, code
+	return nil, why, code, status
 end
 
 ---(waits) Replaces a JWT before it expires, since etcd logs a warning for each request with an expired one.

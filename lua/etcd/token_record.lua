@@ -18,10 +18,10 @@ end
 ---@param via Via
 ---@param keep {lease: integer, prefix: string}
 ---@param cluster_id Id
----@return string|false|nil, string?, Code?
+---@return string|false|nil, string?, Code?, integer? status  the HTTP status of a failure
 function token_record.read(via, keep, cluster_id)
-	local value, message, code = lease.read(via, lease.key(keep, "token"))
-	if value == nil then return nil, message, code end
+	local value, message, code, status = lease.read(via, lease.key(keep, "token"))
+	if value == nil then return nil, message, code, status end
 	return value and value.cluster_id == etcd.hex(cluster_id) and type(value.sha256) == "string"
 		and value.sha256:match "^%x+$" or false
 end

@@ -12,6 +12,10 @@ local tables = require "util.tables"
 
 local finish = {}
 
+local function fail(fault, remedy)
+	return plan.of("fail", ("%s; %s"):format(fault, remedy), { fault = fault })
+end
+
 -- Whether this machine's etcd is in a founding that has not had quorum.  A cluster that was stopped in its first
 -- seconds says so as well; then the log tells.
 local function founding(f, probe)
@@ -40,12 +44,12 @@ local function out_of_place(f, probe)
 			.. "keep its data"):format(plan.hex(probe.cluster_id),
 			plan.hex(cluster.id)), { warn = true, advice = plan.rejoin_advice(f.data_dir, cluster.id, f) })
 	elseif cluster.id ~= probe.cluster_id then
-		return plan.of("fail", ("local etcd belongs to cluster %s, but cluster %s has quorum; to join that cluster, restart "
-			.. "the service that runs etcd on this node"):format(plan.hex(probe.cluster_id), plan.hex(cluster.id)))
+		return fail(("local etcd belongs to cluster %s, but cluster %s has quorum"):format(plan.hex(probe.cluster_id),
+			plan.hex(cluster.id)), "to join that cluster, restart the service that runs etcd on this node")
 	end
 	if cluster.strong and f.data_dir.member_id and not facts.listed(cluster, f.data_dir.member_id) then
-		return plan.of("fail", ("local member %s was removed from cluster %s; restart the service that runs etcd on this "
-			.. "node to rejoin"):format(plan.hex(f.data_dir.member_id), plan.hex(cluster.id)))
+		return fail(("local member %s was removed from cluster %s"):format(plan.hex(f.data_dir.member_id),
+			plan.hex(cluster.id)), "restart the service that runs etcd on this node to rejoin")
 	end
 end
 
@@ -59,8 +63,8 @@ local function duplicate(f, probe)
 	if not original or original.member_id ~= id or original.verdict ~= "quorum" then return end
 	if original.client_url == probe.client_url and not original.cluster_version then return end -- that was this etcd
 	if identity.is_local(net.url(original.peer_url).host) then return end
-	return plan.of("fail", ("member %s is also running at %s, so this node's data is a copy of its disk; stop the service "
-		.. "on this node"):format(plan.hex(id), original.peer_url))
+	return fail(("member %s is also running at %s, so this node's data is a copy of its disk"):format(plan.hex(id),
+		original.peer_url), "stop the service on this node")
 end
 
 -- Row 5, as far as it shows while etcd runs: the founding waits for machines that will not come.
@@ -70,8 +74,8 @@ local function unfinished(f, probe)
 	local gone, hopeless = alive.lost(f, blank and f.data_dir.founders or probe.members, probe.cluster_id)
 	if not hopeless then return end
 	if blank then
-		return plan.of("fail", ("cluster %s was lost before local etcd received any data; restart the service that runs etcd "
-			.. "on this node, so that it counts as empty"):format(plan.hex(probe.cluster_id)))
+		return fail(("cluster %s was lost before local etcd received any data"):format(plan.hex(probe.cluster_id)),
+			"restart the service that runs etcd on this node, so that it counts as empty")
 	end
 	return plan.of("fail", ("the bootstrap of cluster %s cannot complete: too many initial members (%d of %d) are "
 		.. "gone or have lost their data. To bootstrap again, restart the service that runs etcd on this node"):format(

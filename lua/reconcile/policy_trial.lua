@@ -118,6 +118,7 @@ local function observe(policy, run, joiners)
 	local seen = policy.marker and joiners[1] and marker.look(policy.marker) or {}
 	for _, f in ipairs(joiners) do
 		f.marker, f.marker_tag, f.marker_unknown = seen.marker, seen.marker_tag, seen.marker_unknown
+		f.marker_named = f.marker_unknown and marker.is_named(f.marker_unknown)
 		if run then partial_list.observe(run, f) end
 	end
 end

@@ -10,6 +10,7 @@ local actions = later "reconcile.apply.actions"
 local alarms = later "report.alarms"
 local approval = later "reconcile.approval"
 local look = require "reconcile.observe.observe"
+local attribution = later "report.attribution"
 local marker = later "standing.marker"
 local observers = require "reconcile.observers"
 local once = require "util.once"
@@ -44,11 +45,11 @@ local GARBAGE = 130 -- percent to which memory grows before garbage is looked fo
 -- What the gate says of a plan, or of another action that has to come first -> Turn
 local function weigh(judge, f, plan, action)
 	local asked = action == plan.action and plan or { action = action }
-	local permit, message, rule = gate.check(f, asked, judge.overrides)
-	if rule == "paused" then message = f.pause_unknown or message end
+	local permit, message, rule, standalone = gate.check(f, asked, judge.overrides)
+	if rule == "paused" and f.pause_unknown then message, standalone = f.pause_unknown, true end
 	return {
 		facts = f, plan = plan, action = action, permit = permit,
-		refusal = not permit and { rule = rule, message = message } or nil,
+		refusal = not permit and { rule = rule, message = message, standalone = standalone } or nil,
 		final = permit ~= nil and actions[action].final == true,
 	}
 end
@@ -86,14 +87,12 @@ local function without_certificate(plan, f)
 	return { action = "wait", reason = f.me.no_certificate }
 end
 
-local WAITS_FOR_ROOM <const> = { [12] = true, [14] = true, [15] = true } -- rows of the decision table
-
 -- No room is made or advised in a cluster that this node may not join: a member there can have this node's name.
-local function with_partial_list(plan, partial)
+local function with_partial_list(plan, partial, rows)
 	if partial.foreign and (plan.action == "wait" or plan.action == "remove") then
 		return { action = "wait", reason = partial.foreign, cause = "foreign-cluster", warn = true, row = plan.row }
 	end
-	if partial.doubt and plan.action == "wait" and WAITS_FOR_ROOM[plan.row] then
+	if partial.doubt and plan.action == "wait" and attribution.waits_for_room(plan, rows) then
 		return { action = "wait", advice = partial.doubt.advice, cause = "member-unlisted", row = plan.row, exit = plan.exit,
 			reason = ("this node cannot join yet, and %s; %s"):format(partial.doubt.detail, partial.doubt.advice) }
 	end
@@ -127,11 +126,11 @@ local function with_approval(judge, turn)
 end
 
 -- Returns the turn for a proposed plan, or for the reason why the policy proposed none.
-local function review(judge, f, plan, why)
+local function review(judge, f, rows, plan, why)
 	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
 	plan = plan or { action = "start", warn = true,
 		reason = why .. ". Starting etcd anyway because the data directory is intact" }
-	if f.partial_list then plan = with_partial_list(plan, f.partial_list) end
+	if f.partial_list then plan = with_partial_list(plan, f.partial_list, rows) end
 	if f.me.no_certificate then plan = without_certificate(plan, f) end
 	if judge.unkept then plan = without_memory(plan, judge.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
@@ -153,7 +152,7 @@ end
 function turns.judge(judge, f)
 	observers.notify(judge.observers, "deciding", f)
 	local rows, plan, failure = rules.collect(judge.propose, f)
-	local turn, why, code = review(judge, f, plan, failure)
+	local turn, why, code = review(judge, f, rows, plan, failure)
 	observers.notify(judge.observers, "decided",
 		{ facts = f, rows = rows, overrides = judge.overrides or {}, turn = turn, error = why })
 	return turn, why, code
@@ -168,7 +167,7 @@ local function confirm(run, f)
 	local ok, why = marker.confirm(run.policy.marker, cluster.id, { facts = f })
 	if ok then log.info(("recorded in the bootstrap marker that cluster %s has quorum"):format(etcd.hex(cluster.id))) end
 	if run.once("unconfirmed", not ok and why or nil) then
-		log.warn(why:find "^cannot " and why or "cannot update the bootstrap marker (policy key marker): " .. why)
+		log.warn(marker.is_named(why) and why or "cannot update the bootstrap marker (policy key marker): " .. why)
 	end
 end
 
@@ -190,16 +189,14 @@ end
 
 -- Tell --------------------------------------------------------------------------------------------
 
-local function without_durations(text)
-	return (text:gsub("%f[%w]%d[%d.dhm]* ?[hms]+%f[%W]", ""))
-end
-
 -- A supervisor begins a new run whenever etcd exits, so recent warnings are remembered across runs.
 local function log_plan(run, turn, lines)
 	local node, plan = state_of(run.state or run), turn.plan
 	local warns = plan.action == "fail" or plan.warn or turn.refusal
 	node.level_of = node.level_of or once.levels()
-	for _, line in ipairs(lines) do log[warns and node.level_of(without_durations(line), task.now()) or "info"](line) end
+	for _, line in ipairs(lines) do
+		log[warns and node.level_of(attribution.without_durations(line), task.now()) or "info"](line)
+	end
 end
 
 -- An alarm is known to be gone only if a cluster with quorum does not list it.
@@ -219,7 +216,8 @@ function turns.tell(run, turn)
 	local plan, refusal = turn.plan, turn.refusal
 	local text = report.telling(turn)
 	local varies = plan.cause == "policy-invalid" -- a script's error may have another text in every pass
-	if not run.once("plan", varies and plan.cause or without_durations(table.concat(text, "\n"))) then return end
+	local key = varies and plan.cause or attribution.without_durations(table.concat(text, "\n"))
+	if not run.once("plan", key) then return end
 	log_plan(run, turn, text)
 	steps.event(run, refusal and "refusal" or "plan", plan, refusal and { rule = refusal.rule, message = refusal.message })
 end

@@ -33,14 +33,6 @@ function advice.names(list)
 	return table.concat(list, ", ", 1, math.min(#list, MAX_NAMES)) .. (#list > MAX_NAMES and ", and others" or "")
 end
 
----Splits a message into its first sentence, which states the fault, and the advice that follows, if any.
----@param message string
----@return string, string?
-function advice.split(message)
-	local fault, rest = message:match "^(.-)%. (%u.*)$"
-	return fault or message, rest
-end
-
 ---With etcd.data_dir = false, returns how this node rejoins if its data is lost.
 ---@param f Facts?
 ---@return string?

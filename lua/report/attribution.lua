@@ -1,9 +1,11 @@
 -- Finds the cause behind a plan, a job's report or an error. No detector reads a message. This module does,
 -- but only for evidence without a code: a user's script, an older supervisor, or an error of the operating
--- system, which reaches us as text through etcd, a store or a subprocess. Pure.
+-- system, which reaches us as text through etcd, a store or a subprocess. `make check` keeps other modules from
+-- reading messages. Pure.
 -- SPDX-License-Identifier: MIT
-local causes = require "report.causes"
+local lazy = require "util.lazy"
 local tables = require "util.tables"
+local causes = lazy "report.causes"
 
 local attribution = {}
 
@@ -62,6 +64,58 @@ function attribution.of(s, code, text, advice)
 	if not text then return nil end
 	return contains(text, "etcd-bootstrap resume") and "paused" or attribution.of_file_error(s.host, text)
 		or quoted_cause(s.found, advice or text)
+end
+
+---Returns whether a problem's detail already has its advice, as the reason of a script's plan may.
+---@param problem Problem  with advice
+---@return boolean
+function attribution.repeats_advice(problem)
+	return contains(problem.detail, problem.advice)
+end
+
+---Returns a job's message without a last clause that advises `diagnose` on this node.
+---@param text string?  from a supervisor of any release
+---@return string?
+function attribution.without_referral(text)
+	local rest, clause = (text or ""):match "^(.+)[;.] ([^;.]*etcd%-bootstrap diagnose[^;.]*)$"
+	return rest and not clause:find "diagnose`? on " and rest or text
+end
+
+---Returns the commands that a text advises without naming the policy, which a script does not know.
+---@param text string
+---@param path string  of the policy, as a shell word
+---@return string[]
+function attribution.commands_without(text, path)
+	local commands = {}
+	for command, after in text:gmatch "etcd%-bootstrap (%l+)()" do
+		if text:sub(after + 1, after + #path) ~= path then table.insert(commands, command) end
+	end
+	return commands
+end
+
+---Returns what identifies a script's plan from pass to pass: its text, apart from the times that it counts.
+---@param text string
+---@return string
+function attribution.without_durations(text)
+	return (text:gsub("%f[%w]%d[%d.dhm]* ?[hms]+%f[%W]", ""))
+end
+
+local RULE_FILES = tables.set "bootstrap data eviction join plan promotion resize restore"
+local ROOM_RULES = tables.set "join.replace_self eviction.evict join.add"
+local RELEASED_ROOM_ROWS = { [12] = true, [14] = true, [15] = true }
+
+---Returns whether a `wait` plan waits for a place in the cluster. A shipped rule, exported or not, is known by its
+---function's name. A user's own rule counts if it has taken the number that one of those has in the releases.
+---@param plan Plan
+---@param results RuleResult[]  of the rules that were tried
+---@return boolean?
+function attribution.waits_for_room(plan, results)
+	local name = ""
+	for _, result in ipairs(results) do
+		if result.action and result.row[1] == plan.row then name = tostring(result.row.name) end
+	end
+	if RULE_FILES[name:match "^(%l+)%."] then return ROOM_RULES[name] end
+	return RELEASED_ROOM_ROWS[plan.row]
 end
 
 return attribution

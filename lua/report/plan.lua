@@ -42,10 +42,10 @@ local REFUSED_ACTIONS <const> = {
 
 -- Formats a refusal of the safety gate. The line ends with the rule's name.
 ---@param refusal Refusal
----@param action string?  named in the line, unless the message already begins with "cannot"
+---@param action string?  named in the line, unless the message stands alone
 function report.refusal(refusal, action)
 	local message, verb = report.one_line(refusal.message), REFUSED_ACTIONS[action]
-	if verb and not message:find "^cannot " then message = ("cannot %s: %s"):format(verb, message) end
+	if verb and not refusal.standalone then message = ("cannot %s: %s"):format(verb, message) end
 	return ("refused: %s [%s]"):format(message, refusal.rule)
 end
 

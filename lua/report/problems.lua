@@ -3,6 +3,7 @@
 -- The detectors add whatever they see. One fault is one problem, so an effect is then left out if its cause is listed.
 -- That compares codes only; causes.lua declares which code explains which.
 -- SPDX-License-Identifier: MIT
+local attribution = require "report.attribution"
 local causes = require "report.causes"
 local tables = require "util.tables"
 
@@ -118,7 +119,7 @@ local function drop_repeated_advice(list)
 	local previous
 	for _, problem in ipairs(list) do
 		local advice = problem.advice
-		if advice and (advice == previous or problem.detail:lower():find(advice:lower(), 1, true)) then
+		if advice and (advice == previous or attribution.repeats_advice(problem)) then
 			problem.advice = nil
 		end
 		previous = problem.advice

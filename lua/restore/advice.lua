@@ -43,15 +43,11 @@ function advice.point(policy, options, arguments)
 	return advice.command(policy, options, { operand = operand or arguments, without = without, point = point })
 end
 
----Completes each `etcd-bootstrap restore ARGUMENTS` in a message of a layer that knows only the point.
----@param policy Policy
----@param options cli.Options
----@param message string?
----@return string
-function advice.complete(policy, options, message)
-	return (tostring(message):gsub("`etcd%-bootstrap restore ([^`]+)`", function(arguments)
-		return options.backup and ("`%s`"):format(advice.point(policy, options, arguments))
-	end))
+---Returns whether a cluster was restored from a file, whose path the operator has to fill in.
+---@param record TimelineRecord
+---@return boolean
+function advice.needs_file(record)
+	return not (record.source and backups.parse(record.source .. ".db"))
 end
 
 ---Returns the arguments of `restore` that name the backup or point from which a cluster was restored.
@@ -59,7 +55,7 @@ end
 ---@return string[]
 function advice.source(record)
 	local target, source = record.target or {}, record.source
-	if not source or not backups.parse(source .. ".db") then return { "/path/to/" .. (source or "snapshot.db") } end
+	if advice.needs_file(record) then return { "/path/to/" .. (source or "snapshot.db") } end
 	if not target.revision then return { "latest" } end
 	return target.index and { source, "--to-index", tostring(target.index) } or { source }
 end

@@ -69,7 +69,7 @@ function decryption.explain(settings, history, name, message)
 	for _, base in ipairs(backup and decryption.candidates(settings, predecessors(history, backup)) or {}) do
 		local from = source.stored(settings, base)
 		if from and source.read(from) then
-			return decryption.advise(message, points.fallback(base, readable_end(settings, history, base)))
+			return decryption.advise(message, points.fallback(base, readable_end(settings, history, base), history.spell))
 		end
 	end
 	return decryption.advise(message)

@@ -4,6 +4,7 @@
 -- has passed through the revisions that the cluster had. Otherwise it fails, and names the last point that was right.
 -- SPDX-License-Identifier: MIT
 local archive = require "history.points.archive"
+local attribution = require "report.attribution"
 local database = require "etcd.storage.database"
 local decryption = require "restore.decryption"
 local etcd_version = require "etcd.version"
@@ -31,6 +32,7 @@ local SPACE = "A replay needs free space for twice the database, plus 128 MiB, p
 ---@field allow_mismatch boolean?  a revision that differs from the cluster's is only a warning
 ---@field etcd string?  the program that replays; the default is the best that the node has
 ---@field cause_only boolean?  an error does not say what can be restored instead
+---@field spell SpellRestore?
 
 ---@class ReplayedPoint
 ---@field index integer
@@ -66,15 +68,16 @@ function replay.unreliable(version)
 end
 
 local function with_fallback(options, message, backup, position)
-	return options.cause_only and message or ("%s. %s"):format(message, points.fallback(backup, position))
+	return options.cause_only and message or ("%s. %s"):format(message, points.fallback(backup, position, options.spell))
 end
 
----Returns the command that restores a point.
+---Returns how to restore a point with another version of etcd.
 ---@param point RestorePoint
-local function command_for(point)
-	if point.tip then return "etcd-bootstrap restore latest" end
+local function with_etcd(policy, version, point, options)
 	local kind, value = next(point.target)
-	return ("etcd-bootstrap restore %s --to-%s %s"):format(point.backup.name, kind, value)
+	local arguments = point.tip and "latest" or ("%s --to-%s %s"):format(point.backup.name, kind, value)
+	return replay_etcd.advice(policy, version,
+		points.command(("%s --etcd /path/to/etcd-%s"):format(arguments, version), options.spell))
 end
 
 -- Accepting a difference may drop an acknowledged write, so the snapshot's own release of etcd comes first.
@@ -89,7 +92,7 @@ local function explain_mismatch(job, message)
 		:format(message, job.etcd.version, recorded)
 	if options.cause_only then return message end
 	return ("%s. %s. Without that etcd, a restore can stop before the difference, with --to-index %d"):format(message,
-		replay_etcd.advice(job.policy, recorded, command_for(job.point)), job.good and job.good.index or job.start)
+		with_etcd(job.policy, recorded, job.point, options), job.good and job.good.index or job.start)
 end
 
 -- Between two marks, a later write can make up for a lost one without any check noticing.
@@ -181,10 +184,10 @@ local function attempt(job)
 		message = explain_mismatch(job, message)
 	elseif code == "decrypt" and not job.options.cause_only then
 		job.undecryptable = not job.scratch
-		message = decryption.advise(message, job.scratch and points.fallback(job.base, job.good))
+		message = decryption.advise(message, job.scratch and points.fallback(job.base, job.good, job.options.spell))
 	elseif in_archive and not job.doubtful then
 		message = with_fallback(job.options, message, job.base, job.good)
-	elseif not staged and tostring(message):lower():find "no space left" then
+	elseif not staged and attribution.errno(tostring(message)) == "ENOSPC" then
 		message = ("%s. %s"):format(message, SPACE)
 	end
 	job.message, job.code = message, code
@@ -271,7 +274,7 @@ function replay.stage(run, point, options)
 	if not binaries and options.cause_only then return nil, message end
 	if not binaries then
 		return nil, ("%s. %s. Without that etcd, all that can be restored is the snapshot, which lacks the writes after "
-			.. "revision %d"):format(message, replay_etcd.advice(run.policy, base.meta.archive.version, command_for(point)),
+			.. "revision %d"):format(message, with_etcd(run.policy, base.meta.archive.version, point, options),
 			point.backup.revision)
 	end
 	local ok, staged, damaged

@@ -90,12 +90,12 @@ end
 ---Returns a sentence that says how to restore with another etcd.
 ---@param policy Policy
 ---@param version string
----@param command string  that restores the point
+---@param command string  that restores the point with that etcd
 ---@return string
 function replay_etcd.advice(policy, version, command)
 	local _, untrusted = previous_binary(policy)
-	return ("To lose no write, install etcd %s at any path, and run `%s --etcd /path/to/etcd-%s`, or set the policy key "
-		.. "upgrade.from to that path%s"):format(version, command, version, untrusted and (". The etcd that this node ran "
+	return ("To lose no write, install etcd %s at any path, and run `%s`, or set the policy key "
+		.. "upgrade.from to that path%s"):format(version, command, untrusted and (". The etcd that this node ran "
 		.. "before may do, but another user could have changed it; if you trust it, pass --etcd %s")
 		:format(shell.path(untrusted)) or "")
 end

@@ -19,6 +19,7 @@ local restore = require "restore.restore"
 local rollback = require "history.points.rollback"
 local selection = require "history.points.selection"
 local source = require "restore.source"
+local tables = require "util.tables"
 
 local request = {}
 
@@ -62,7 +63,7 @@ end
 
 -- A node that still has the data of a rollback has lost nothing, so its operator is trying another point.
 ---@return Stored?, any point_or_message, boolean? chosen
-local function latest_point(run, history, newest, options, held)
+local function latest_point(run, history, newest, held)
 	local store = run.policy.backup.to
 	local recorded, message = rollback.find(store, history, newest)
 	local own = history.clusters[held]
@@ -70,8 +71,7 @@ local function latest_point(run, history, newest, options, held)
 		log.warn(("%s records a rollback, but this node still has restored data, so `latest` brings back what was discarded")
 			:format(store.what))
 	elseif recorded then
-		log.warn(("%s, so `latest` is that point. %s"):format(recorded.summary,
-			advice.complete(run.policy, options, recorded.undo)))
+		log.warn(("%s, so `latest` is that point. %s"):format(recorded.summary, recorded.undo))
 		return recorded.backup, recorded.point, true
 	elseif recorded == nil then
 		return nil, message
@@ -92,19 +92,20 @@ end
 function request.select(run, history, wanted, options, held)
 	local store, target, node, unreadable = run.policy.backup.to, request.target(options), request.node(run.state)
 	if unreadable and wanted == "latest" then return nil, unreadable end
-	local backup, message, code = selection.for_restore(store, history, wanted, node, { timeline = target })
+	local backup, message, code = selection.for_restore(store, history, wanted, node,
+		{ timeline = target, copy = options.backup and options.prefix ~= nil })
 	if not backup then return nil, message, code end
-	if wanted == "latest" and not target then return latest_point(run, history, backup, options, held) end
+	if wanted == "latest" and not target then return latest_point(run, history, backup, held) end
 	local point = false ---@type RestorePoint|false|nil
 	if target then
-		point, message = points.find(store, history, backup, target)
-		if point and target.time then point, message = moment.resolve(store, point) end
-		if point and message then log.warn(advice.complete(run.policy, options, message)) end
+		point, message, code = points.find(store, history, backup, target)
+		if point and target.time then point, message, code = moment.resolve(store, point, history.spell) end
+		if point and message then log.warn(message) end
 	else
 		local warning = points.omitted(history, backup)
 		if warning then log.warn(warning) end
 	end
-	if point == nil then return nil, message end
+	if point == nil then return nil, message, code end
 	local parent = (history.clusters[backup.cluster_id].record or {}).parent
 	if target and target.index and wanted == "latest" and parent then
 		log.warn(("--to-index %d refers to the Raft log of cluster %s. For an index from before that cluster was "
@@ -126,6 +127,8 @@ end
 
 ---@return RestoreChoice?, string?, integer? status
 local function choose(run, f, history, options)
+	history = tables.copy(history)
+	history.spell = function(arguments) return advice.point(run.policy, options, arguments) end
 	local choice, settings = { history = history }, run.policy.backup
 	local message, code
 	if request.is_path(run.policy, options.backup) then
@@ -141,11 +144,11 @@ local function choose(run, f, history, options)
 		end
 	end
 	if choice.from or choice.point then return choice end
-	if f.cluster and (settings or {}).continuous and tostring(message):find "does not reach" then
+	if f.cluster and (settings or {}).continuous and code == "unarchived" then
 		message = ("%s. A recent point may only be waiting for the next upload, within %g s"):format(message,
 			settings.continuous)
 	end
-	return nil, advice.complete(run.policy, options, message), code == "conflict" and exit.REFUSED or exit.FAILED
+	return nil, message, code == "conflict" and exit.REFUSED or exit.FAILED
 end
 
 ---(waits) Returns what the command line asks for, without downloading it.
@@ -179,7 +182,7 @@ local function replayed(job, dir)
 		return nil, ("the WAL archive is from etcd %s; upgrade this node from etcd %s"):format(needed, own)
 	end
 	local staged, message, damaged = replay.stage(job.run, choice.point,
-		{ dir = dir, allow_mismatch = options.allow_mismatch, etcd = options.etcd })
+		{ dir = dir, allow_mismatch = options.allow_mismatch, etcd = options.etcd, spell = choice.history.spell })
 	if damaged and choice.point.tip then
 		message = selection.damaged(choice.history, choice.point.bases[1].name, message)
 	end
@@ -206,7 +209,7 @@ end
 function request.stage(job, dir)
 	local run, choice, options = job.run, assert(job.choice), assert(job.options)
 	local from, staged, failure = choice.from, (choice.from and downloaded or replayed)(job, dir)
-	if not staged then return nil, advice.complete(run.policy, options, failure), exit.FAILED end
+	if not staged then return nil, failure, exit.FAILED end
 	staged.chosen = choice.chosen
 	if not staged.corrupt or not from or not from.metadata then return staged end
 	local dry_run = options.cluster and not options.yes

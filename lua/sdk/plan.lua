@@ -50,9 +50,9 @@ local function separate_data(f, id)
 	local places = {}
 	for _, cluster in ipairs(f.clusters) do places[#places + 1] = cluster.id == id and nodes_of(f, cluster) or nil end
 	local advice = data_sets.ADVICE
-	return plan.of("fail", ("split brain: %d separate clusters have the same ID, %s (on %s), as when etcd starts with its "
-		.. "default peer URL or on a copied disk. %s"):format(#places, etcd.hex(id), table.concat(places, "; on "), advice),
-		{ exit = 5, advice = advice })
+	local fault = ("split brain: %d separate clusters have the same ID, %s (on %s), as when etcd starts with its "
+		.. "default peer URL or on a copied disk"):format(#places, etcd.hex(id), table.concat(places, "; on "))
+	return plan.of("fail", ("%s. %s"):format(fault, advice), { exit = 5, fault = fault, advice = advice })
 end
 
 -- Returns advice if the instance list has all the nodes of one cluster, but only some of the other's.
@@ -77,10 +77,10 @@ function plan.split_brain(f)
 	if clusters.two_with_quorum(f) then
 		local first, second = f.clusters[1], f.clusters[2]
 		if first.id == second.id then return separate_data(f, first.id) end
-		return plan.of("fail", ("split brain: two clusters have quorum, %s (on %s) and %s (on %s). Stop the cluster that the "
-			.. "clients do not use, and keep its data"):format(
-			etcd.hex(first.id), table.concat(first.witnesses, ", "), etcd.hex(second.id), table.concat(second.witnesses, ", ")),
-			{ exit = 5, advice = f.fork and f.fork.advice or (wrong_entry(f, first, second) or "") .. stop_one })
+		local fault = ("split brain: two clusters have quorum, %s (on %s) and %s (on %s)"):format(
+			etcd.hex(first.id), table.concat(first.witnesses, ", "), etcd.hex(second.id), table.concat(second.witnesses, ", "))
+		return plan.of("fail", fault .. ". Stop the cluster that the clients do not use, and keep its data", { exit = 5,
+			fault = fault, advice = f.fork and f.fork.advice or (wrong_entry(f, first, second) or "") .. stop_one })
 	end
 	local marker, cluster = f.marker, f.cluster
 	if not cluster or not marker or not marker.confirmed then return nil end
@@ -134,8 +134,9 @@ function plan.replaced(f)
 	elseif not clusters.works(f, f.successor.id) then
 		advice = ("first bring back the quorum of cluster %s, on its own nodes. Then, %s"):format(id, advice)
 	end
-	return plan.of("fail", ("cluster %s was replaced by cluster %s in a restore or recovery; %s"):format(
-		etcd.hex(f.data_dir.cluster_id), id, advice), { advice = advice })
+	local fault = ("cluster %s was replaced by cluster %s in a restore or recovery"):format(
+		etcd.hex(f.data_dir.cluster_id), id)
+	return plan.of("fail", ("%s; %s"):format(fault, advice), { fault = fault, advice = advice })
 end
 
 ---Returns the plan of the first rule that applies.

@@ -53,12 +53,19 @@ function marker.write(store, m, tag)
 		check.shown(new)), "parse"
 end
 
+---Returns whether a store's error says that it is about the marker. Any store may be a user's script.
+---@param why string
+---@return boolean
+function marker.is_named(why)
+	return why:find("bootstrap marker", 1, true) ~= nil -- external text: a store's script
+end
+
 ---Names the operation unless the store's error already does, as those of the built-in stores do.
 ---@param verb "read"|"write"
 ---@param why string
 ---@return string
 function marker.failure(verb, why)
-	return why:find("bootstrap marker", 1, true) and why or ("cannot %s the bootstrap marker: %s"):format(verb, why)
+	return marker.is_named(why) and why or ("cannot %s the bootstrap marker: %s"):format(verb, why)
 end
 
 -- (waits) What the facts say of the marker -> {marker, marker_tag, marker_unknown}, the failure's code

@@ -95,6 +95,7 @@ local WORDS = {
 local AS_GIVEN = {
 	paused = check.boolean, journal = check.table, history = check.table, turn = check.whole(1, 1 << 40),
 	marker = check.table, marker_tag = check.text, marker_unknown = check.text, marker_configured = check.boolean,
+	marker_named = check.boolean,
 	electing = check.boolean, refused_since = check.number, roll_call = check.table,
 	backups = check.table, rebootstrap = check.boolean, resize = check.boolean, supervised = check.boolean,
 	keeps = check.boolean, quick = check.boolean, ancestry = check.table, superseded_by = check.text,

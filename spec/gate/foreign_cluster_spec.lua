@@ -15,7 +15,7 @@ local function refusal(token, listed, members)
 		f.probes[probe.key] = probe
 	end
 	f.partial_list = token
-	return gate.foreign_cluster(conclude.facts(f))
+	return (gate.foreign_cluster(conclude.facts(f)))
 end
 
 for kind, token in pairs(TOKENS) do

@@ -54,6 +54,7 @@ local fakes = {
 		aside_segment = function() return note("aside segment", "/data/member/wal/0.wal.aside-1") end,
 	},
 	["standing.marker"] = {
+		is_named = require("standing.marker").is_named,
 		failure = require("standing.marker").failure,
 		confirm = function() return note("confirm", true) end,
 		reserve = function() return note("reserve", "77") end,

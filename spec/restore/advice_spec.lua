@@ -23,8 +23,8 @@ describe("advice", function()
 
 	it("replaces the point and keeps the form when a message offers another point", function()
 		local options = typed("latest", "--to-revision", "9", "--etcd", "old", "--cluster")
-		assert.equal(("run `%s` or `%s`"):format(printed "x --to-index 7 --etcd new --cluster", printed "y --etcd old --cluster"),
-			advice.complete(POLICY, options, "run `etcd-bootstrap restore x --to-index 7 --etcd new` or `etcd-bootstrap restore y`"))
+		assert.equal(printed "x --to-index 7 --etcd new --cluster", advice.point(POLICY, options, "x --to-index 7 --etcd new"))
+		assert.equal(printed "y --etcd old --cluster", advice.point(POLICY, options, "y"))
 	end)
 
 	it("prints a binary prefix so that a shell passes the same bytes", function()

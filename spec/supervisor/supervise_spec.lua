@@ -465,7 +465,8 @@ describe("supervise", function()
 	end)
 
 	it("stops an etcd that is in no place of its own once, then asks a person, and stops it again as long as nobody has helped", function()
-		local m = machine { round = { plan = { action = "fail", reason = "member 7 was removed" }, facts = { me = {} } } }
+		local plan = { action = "fail", reason = "member 7 was removed, so restart", fault = "member 7 was removed" }
+		local m = machine { round = { plan = plan, facts = { me = {} } } }
 		m.comes_to "person"
 		assert.same({ "TERM" }, m.signals)
 		assert.equal("warn: stopping etcd to check whether this node must rejoin the cluster: member 7 was removed", said[1])

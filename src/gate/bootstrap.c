@@ -27,9 +27,10 @@ static bool lists_agree(const struct view *v, struct why *why)
 	size_t n = 0;
 
 	if (!v->founding.given || !v->founding.cluster)
-		return rule_no(why, "cannot derive the initial cluster (ETCD_INITIAL_CLUSTER), "
-				    "because the provider's instance list is incomplete or lacks "
-				    "this node; retrying discovery");
+		return rule_cannot(why,
+		    "cannot derive the initial cluster (ETCD_INITIAL_CLUSTER), "
+		    "because the provider's instance list is incomplete or lacks "
+		    "this node; retrying discovery");
 	for (size_t i = 0; i < in->n; i++) {
 		if (!expected(&in->at[i]))
 			continue;
@@ -368,7 +369,7 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 	if (p->action == RECOVER)
 		return rule_recovery_marker(v, why);
 	if (v->marker.unknown)
-		return rule_no(why, "cannot tell whether a cluster was bootstrapped before: %s",
+		return rule_cannot(why, "cannot tell whether a cluster was bootstrapped before: %s",
 		    v->marker.unknown);
 	if (!v->marker.given)
 		return !v->marker.configured || p->reserve ||
@@ -397,7 +398,7 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 		    "discard that cluster instead, delete the file or object named by the policy "
 		    "key `marker`",
 		    id);
-	return !p->reserve || rule_no(why,
+	return !p->reserve || rule_cannot(why,
 				  "cannot write the bootstrap marker twice: it already records the "
 				  "new cluster %" PRIx64 "; no action is needed",
 				  id);

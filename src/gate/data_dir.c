@@ -62,7 +62,7 @@ static bool runs_nowhere_else(const struct view *v, const struct member *m, stru
 {
 	for (size_t i = 0; i < v->nprobes; i++)
 		if (v->probes[i].verdict >= FOUNDING && v->probes[i].member == m->id)
-			return rule_no(why,
+			return rule_cannot(why,
 			    "cannot start as member %" PRIx64
 			    " (%s), which is running at %s; give each node its own name and "
 			    "address",
@@ -96,7 +96,7 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 		    "backup now, before etcd exits, then restart one node at a time. Otherwise "
 		    "correct the policy key `etcd.data_dir`",
 		    m->id, cluster, v->data.path);
-	return rule_no(why,
+	return rule_cannot(why,
 	    "cannot start member %" PRIx64 " of cluster %" PRIx64
 	    " without its data, because acknowledged writes could be lost. Mount its data volume. "
 	    "If the data is gone, stop the service and run `etcd-bootstrap leave`, so that this "
@@ -406,7 +406,7 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 
 	if (v->data.state != DATA_MEMBER || v->data.cluster != v->u ||
 	    v->data.member != p->member || !m)
-		return rule_no(why,
+		return rule_cannot(why,
 		    "cannot update the peer URL of member %" PRIx64
 		    ": this node does not hold its data; run etcd-bootstrap on the member's own "
 		    "node, or use `etcdctl member update`",
@@ -425,10 +425,11 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 		    "change it anyway, use `etcdctl member update`",
 		    p->member, m->urls.at[0]);
 	if (v->me.uncovered)
-		return rule_no(why, "cannot change the peer URL: %s", v->me.uncovered);
+		return rule_cannot(why, "cannot change the peer URL: %s", v->me.uncovered);
 	if (v->me.running && !serves_peers(v))
-		return rule_no(why, "cannot change the peer URL, because the running etcd does not "
-				    "listen at the new one; restart etcd on this node first");
+		return rule_cannot(why,
+		    "cannot change the peer URL, because the running etcd does not "
+		    "listen at the new one; restart etcd on this node first");
 	return runs_on_data(v, why);
 }
 

@@ -57,14 +57,14 @@ bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why
 	if (!m || replaces_itself(v))
 		return true;
 	if (!differs)
-		return rule_no(why,
+		return rule_cannot(why,
 		    "cannot tell yet whether cluster %" PRIx64 " is a neighbour's: %s; retrying",
 		    v->u, v->token.unknown);
 	rule_no(why,
 	    "cluster %" PRIx64 " is a neighbour's: it has another `etcd.token`, and discovery does "
-	    "not find its running voter %s (%s). Remove that cluster's nodes from the policy key "
-	    "`discover`:",
+	    "not find its running voter %s (%s)",
 	    v->u, seen_name(m), m->urls.n ? m->urls.at[0] : "no peer URL");
+	rule_advise(why, "Remove that cluster's nodes from the policy key `discover`:");
 	for (size_t i = 0; i < v->roster->n; i++) {
 		const char *id = instance_of(v, &v->roster->at[i]);
 		if (id)

@@ -305,10 +305,10 @@ static int permit_take(lua_State *L)
 	return 1;
 }
 
-/* gate.check(facts, plan, overrides) -> permit | nil, message, rule */
+/* gate.check(facts, plan, overrides) -> permit | nil, message, rule, standalone */
 static int gate_check(lua_State *L)
 {
-	struct why why = { "" };
+	struct why why = { 0 };
 	bool waived[RULES] = { false };
 
 	lua_settop(L, 3);
@@ -325,7 +325,10 @@ static int gate_check(lua_State *L)
 		lua_pushnil(L);
 		lua_pushstring(L, why.text);
 		lua_pushstring(L, r->name);
-		return 3;
+		if (!why.standalone)
+			return 3;
+		lua_pushboolean(L, true);
+		return 4;
 	}
 	struct permit *permit = new_object(L, PERMIT, sizeof *permit);
 	*permit = (struct permit){ .change = p.action & CHANGES, .changes = changes.count };
@@ -338,7 +341,7 @@ static int gate_check(lua_State *L)
 static int gate_previous_cluster(lua_State *L)
 {
 	const struct view v = view_read(L);
-	struct why evidence, advice = { "" };
+	struct why evidence, advice = { 0 };
 
 	if (!rule_evidence(&v, &evidence)) {
 		lua_pushnil(L);
@@ -355,20 +358,24 @@ static int gate_previous_cluster(lua_State *L)
 static int gate_restore_blocked(lua_State *L)
 {
 	const struct view v = view_read(L);
-	struct why why = { "" };
+	struct why why = { 0 };
 
 	lua_pushstring(L, rule_restorable(&v, &why) ? NULL : why.text);
 	return 1;
 }
 
-/* gate.foreign_cluster(facts) -> message | nil */
+/* gate.foreign_cluster(facts) -> message, its fault, its advice | nil */
 static int gate_foreign_cluster(lua_State *L)
 {
 	const struct view v = view_read(L);
-	struct why why = { "" };
+	struct why why = { 0 };
 
 	lua_pushstring(L, rule_foreign_cluster(&v, NULL, &why) ? NULL : why.text);
-	return 1;
+	if (!why.fault)
+		return 1;
+	lua_pushlstring(L, why.text, why.fault);
+	lua_pushstring(L, why.text + why.fault + strlen(". "));
+	return 3;
 }
 
 /* gate.successor(facts) -> cluster ID | nil, whether it has had quorum, whether the local etcd may

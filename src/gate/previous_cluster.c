@@ -65,7 +65,7 @@ void rule_remedy(const struct view *v, struct why *why)
 
 bool rule_previous_cluster(const struct view *v, const struct plan *p, struct why *why)
 {
-	struct why evidence, remedy = { "" };
+	struct why evidence, remedy = { 0 };
 
 	if (v->restore.backup.name) /* the rule restore sees to it that the cluster is not empty */
 		return true;

@@ -37,6 +37,8 @@ struct plan {
 
 struct why {
 	char text[4096]; /* a sentence: what was seen, and what to do next */
+	bool standalone; /* it also says what cannot be done */
+	size_t fault;    /* the length of the part before rule_advise, or 0 */
 };
 
 /* The rules.  Each is a pure function of view
@@ -71,6 +73,10 @@ bool rule_superseded(const struct view *v, const struct plan *p, struct why *why
 /* why.c */
 /* A rule's no: keeps the sentence and returns false. */
 bool rule_no(struct why *why, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Likewise, for a sentence that says what cannot be done. */
+bool rule_cannot(struct why *why, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Ends the statement of the fault, and begins the advice as a new sentence. */
+void rule_advise(struct why *why, const char *advice);
 void rule_append(struct why *why, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* data_dir.c: the slot that an etcd without data, or with data that cannot be seen, would take. */

@@ -169,6 +169,7 @@ size_t count_keys(lua_State *L, int table)
 }
 
 static const char *computes;
+static lua_Integer refusals;
 
 const char *computing(const char *what)
 {
@@ -178,11 +179,18 @@ const char *computing(const char *what)
 	return before;
 }
 
+lua_Integer refused_effects(void)
+{
+	return refusals;
+}
+
 void no_effect(lua_State *L, const char *function)
 {
-	if (computes)
-		luaL_error(L,
-		    "%s is not allowed in %s. That code may only read local files, so move the "
-		    "call to the policy's `discover`, `approve`, `register` or `on` function",
-		    function, computes);
+	if (!computes)
+		return;
+	refusals++;
+	luaL_error(L,
+	    "%s is not allowed in %s. That code may only read local files, so move the "
+	    "call to the policy's `discover`, `approve`, `register` or `on` function",
+	    function, computes);
 }

@@ -71,6 +71,9 @@ const char *computing(const char *what);
 /* Raise while something runs that only computes; `function` is what it called: "fs.write". */
 void no_effect(lua_State *L, const char *function);
 
+/* Returns how often no_effect has raised. */
+lua_Integer refused_effects(void);
+
 /* Route a function of the module on top of the stack through the seam; see seam.c. */
 void seam_route(lua_State *L, const char *module, const char *function);
 

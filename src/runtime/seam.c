@@ -70,12 +70,20 @@ static int seam_pure(lua_State *L)
 	return 1;
 }
 
+/* seam.refusals() -> how many calls task.pure has refused so far */
+static int seam_refusals(lua_State *L)
+{
+	lua_pushinteger(L, refused_effects());
+	return 1;
+}
+
 int luaopen_core_seam(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
 		{ "call", seam_call },
 		{ "handle", seam_handle },
 		{ "pure", seam_pure },
+		{ "refusals", seam_refusals },
 		{ NULL, NULL },
 	};
 

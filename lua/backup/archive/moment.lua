@@ -133,25 +133,28 @@ end
 ---(waits) Returns the same point with an index as its target, and perhaps a warning. Or nil and why not.
 ---@param store BackupStore
 ---@param point RestorePoint  of points.find, with a time as its target
----@return RestorePoint?, string?
-function moment.resolve(store, point)
+---@param spell SpellRestore?
+---@return RestorePoint?, string?, Code? code  as of points.find
+function moment.resolve(store, point, spell)
 	local time, range = assert(point.target.time), assert(point.range)
 	local around, candidates, failure = find_marks(store, point)
 	local bases, by_date = usable_bases(candidates, around, time)
 	local base, last = bases[1], around.before
+	local code
 	-- Earlier releases named a chunk that was read late after the time of its upload.
 	if not failure and not around.after and last and last.since and not last.revision then
+		code = "unarchived"
 		failure = ("the WAL archive in %s does not reach %s: its newest entries were archived late, and it may lack any "
 			.. "write after %s"):format(store.what, points.time(time), points.time(last.since / 1000))
 	end
 	if not base then
 		return nil, failure or ("%s is earlier than the WAL archive in %s: backup %s has later writes. %s")
-			:format(points.time(time), store.what, range.from.backup, points.first(range))
+			:format(points.time(time), store.what, range.from.backup, points.first(range, spell)), code
 	end
 	local index = math.max(around.index or 0, base.meta.archive.index)
 	if failure then
 		local position = index > base.meta.archive.index and { index = index } or nil
-		return nil, ("%s. %s"):format(failure, points.fallback(base, position))
+		return nil, ("%s. %s"):format(failure, points.fallback(base, position, spell)), code
 	end
 	local resolved = { backup = base, series = point.series, bases = bases, target = { index = index }, range = range,
 		time = time, by_date = by_date }

@@ -205,9 +205,10 @@ function dry_run.discover(policy, reload)
 		list, message, code = guarded.read("discover", policy.discover, inventory.read,
 			guarded.pure("discover", policy.discover, { missing = {}, deadline = task.now() + 1 }))
 	end
+	local refusals = seam.refusals()
 	local seen = watch(policy, discover)
 	if seen.blocked or seen.missed then return nil end
-	if not list and (code ~= "usage" and code ~= "parse" or message:find " is not allowed in ") then return nil end
+	if not list and (code ~= "usage" and code ~= "parse" or seam.refusals() > refusals) then return nil end
 	discover() -- the watch has moved the place of an error
 	local doubt, has_input = doubt_about_host(policy, policy.discover, seen, reload)
 	local list_doubt

@@ -1,6 +1,7 @@
 -- findings.lua - why nothing happens, and what a person can do: one thorough look told at length, and
 -- after a loss of quorum who is left, how far each has come, and how the cluster is made anew.
 -- SPDX-License-Identifier: MIT
+local attribution = require "report.attribution"
 local installer = require "etcd.storage.installer"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
@@ -34,12 +35,6 @@ local function look_at_marker(run, f)
 	if not store or f.marker or f.marker_unknown then return end
 	local seen = marker.look(store, MARKER_PATIENCE)
 	f.marker, f.marker_unknown = seen.marker, seen.marker_unknown
-end
-
--- A job's message is written for the log, where it may end by referring to this command.
-local function without_referral(text)
-	local rest, clause = (text or ""):match "^(.+)[;.] ([^;.]*etcd%-bootstrap diagnose[^;.]*)$"
-	return rest and not clause:find "diagnose`? on " and rest or text
 end
 
 -- Returns whether etcd cannot use data that passes the checks before a start. Only a supervisor sees etcd's exit.
@@ -100,10 +95,8 @@ local function policy_note(policy, d)
 	local arguments, path = command_line(policy, "COMMAND"), shell.word(policy.path)
 	if policy.path == policy_file.default() and arguments == "etcd-bootstrap COMMAND " .. path then return nil end
 	local text = table.concat({ d.first_step or "", (d.step or {}).refusal or "", table.unpack(d.advice) }, "\n")
-	for command, after in text:gmatch "etcd%-bootstrap (%l+)()" do
-		if definitions.command(command) and text:sub(after + 1, after + #path) ~= path then
-			return ("(if a command names no policy, add it: %s)"):format(arguments)
-		end
+	if tables.any(attribution.commands_without(text, path), definitions.command) then
+		return ("(if a command names no policy, add it: %s)"):format(arguments)
 	end
 end
 
@@ -128,7 +121,7 @@ function diagnose.examine(run, turn, registered)
 	d.after = f.me.running and not f.policy_error and finish.decide(f, { established = f.data_dir.used }) or nil
 	d.supervisor = f.supervisor
 	for _, job in ipairs(d.supervisor and d.supervisor.jobs or {}) do
-		job.detail, job.error = without_referral(job.detail), without_referral(job.error)
+		job.detail, job.error = attribution.without_referral(job.detail), attribution.without_referral(job.error)
 	end
 	d.damaged = is_damaged(run, f)
 	local recommended, raised = pcall(recommendation.add, run, f, d)

@@ -34,18 +34,29 @@ function points.time(time)
 	return os.date("!%Y-%m-%dT%H:%M:%SZ", math.floor(time)) --[[@as string]]
 end
 
+---@alias SpellRestore fun(arguments: string): string  returns the operator's own command, for another point
+
+---Returns the `restore` command with these arguments.
+---@param arguments string
+---@param spell SpellRestore?
+---@return string
+function points.command(arguments, spell)
+	return spell and spell(arguments) or "etcd-bootstrap restore " .. arguments
+end
+
 ---Returns the words for a point and the command that restores it.
 ---@param backup Stored
 ---@param position {index: integer, revision: integer?, time: number?}?  nil for the snapshot itself
+---@param spell SpellRestore?
 ---@return string
-function points.fallback(backup, position)
+function points.fallback(backup, position, spell)
+	local command = points.command(points.arguments(backup, position), spell)
 	if not position then
-		return ("The last point that can be restored is the snapshot (revision %d, %s): `etcd-bootstrap restore %s`")
-			:format(backup.revision, points.time(backup.at), backup.name)
+		return ("The last point that can be restored is the snapshot (revision %d, %s): `%s`")
+			:format(backup.revision, points.time(backup.at), command)
 	end
 	local known = position.revision and (" (revision %d, %s)"):format(position.revision, points.time(position.time)) or ""
-	return ("The last point that can be restored is index %d%s: `etcd-bootstrap restore %s`")
-		:format(position.index, known, points.arguments(backup, position))
+	return ("The last point that can be restored is index %d%s: `%s`"):format(position.index, known, command)
 end
 
 ---Returns the arguments of `restore` for a point.
@@ -58,10 +69,11 @@ end
 
 ---Returns the words for the first point of a range, and the command that restores it.
 ---@param range ArchiveRange
+---@param spell SpellRestore?
 ---@return string
-function points.first(range)
-	return ("The next point that can be restored is revision %d (%s): `etcd-bootstrap restore %s`")
-		:format(range.bases[1].revision, points.time(range.from.time), range.from.backup)
+function points.first(range, spell)
+	return ("The next point that can be restored is revision %d (%s): `%s`")
+		:format(range.bases[1].revision, points.time(range.from.time), points.command(range.from.backup, spell))
 end
 
 ---Returns what takes the place of a snapshot's SHA-256 in the cluster token. It does not depend on which base was
@@ -102,9 +114,9 @@ function points.omitted(history, backup)
 		:format(reach.revision, reach.index) or nil
 end
 
-local function last_point(series)
+local function last_point(history, series)
 	local base = series.bases[#series.bases]
-	return points.fallback(base, points.reach(series, base))
+	return points.fallback(base, points.reach(series, base), history.spell)
 end
 
 local function ending_with(backup, series, file)
@@ -139,12 +151,12 @@ end
 ---@return RestorePoint|false|nil, string?
 function points.latest(store, history, backup)
 	local cluster, series = history.clusters[backup.cluster_id], archive.beyond(history, backup)
-	local own = series and series.bases[1] and last_point(series) or points.fallback(backup)
+	local own = series and series.bases[1] and last_point(history, series) or points.fallback(backup, nil, history.spell)
 	local other = forks.in_archive(history, cluster, backup.at, series and series.tip.at or backup.at)
 	if other then
 		return nil, ("cluster %s was restored from cluster %s, but both have gone on writing to %s, so \"latest\" is "
 			.. "ambiguous. For the first: %s. For the second: %s"):format(backup.cluster_id, other.cluster_id, store.what,
-			own:gsub("^T", "t"), (last_point(other):gsub("^T", "t")))
+			own:gsub("^T", "t"), (last_point(history, other):gsub("^T", "t")))
 	end
 	if not series then return false end
 	if not series.bases[1] then
@@ -237,9 +249,9 @@ local function neighbours(list, target)
 	return before, after
 end
 
-local function last_of(range)
+local function last_of(history, range)
 	local base = range.bases[#range.bases]
-	return points.fallback(base, range.to.index > base.meta.archive.index and range.to or nil)
+	return points.fallback(base, range.to.index > base.meta.archive.index and range.to or nil, history.spell)
 end
 
 -- Retention deletes the oldest files of a timeline, and so leaves no range before them.
@@ -283,6 +295,7 @@ end
 ---@param backup Stored
 ---@param target PointTarget
 ---@return RestorePoint?, string?  a time still needs moment.resolve
+---@return Code? code  "unarchived" if the archive ends before the target
 function points.find(store, history, backup, target)
 	local list, newer = {}, newer_than(history, backup)
 	for _, range in ipairs(ranges.of(history, backup, math.max(history.now, target.time or 0))) do
@@ -307,9 +320,9 @@ function points.find(store, history, backup, target)
 		sentences[1] = ("%s is earlier than the WAL archive in %s%s"):format(describe(target), store.what,
 			expired and "; older points have expired after backup.window, or sooner if the store was full" or "")
 	end
-	sentences[#sentences + 1] = before and last_of(before)
-	sentences[#sentences + 1] = (after or not before) and points.first(after or list[1]) or nil
-	return nil, table.concat(sentences, ". ")
+	sentences[#sentences + 1] = before and last_of(history, before)
+	sentences[#sentences + 1] = (after or not before) and points.first(after or list[1], history.spell) or nil
+	return nil, table.concat(sentences, ". "), before and not expired and "unarchived" or nil
 end
 
 ---Returns the newest point of a backup's timeline, or else of its ancestors, that can be restored without one snapshot.

@@ -17,7 +17,7 @@ local tables = require "util.tables"
 
 local rollback = {}
 
-local UNDO = "To restore the writes that it discarded, run `etcd-bootstrap restore %s`"
+local UNDO = "To restore the writes that it discarded, run `%s`"
 local RECOVERY_WARNING = "An operator has rolled this cluster back to revision %d, which created cluster %s. A "
 	.. "recovery undoes that rollback, and brings back the writes that it discarded. To keep the rollback, restore %s "
 	.. "instead."
@@ -150,19 +150,23 @@ local function point_of(store, history, record)
 	local backup, point = from_parent(store, history, record)
 	if backup then return backup, point end
 	return nil, ("that was restored from %s, which the store is not known to hold. To keep the rollback, run "
-		.. "`etcd-bootstrap restore %s` with the path of that file"):format(record.source, shell.word(record.source))
+		.. "`%s` with the path of that file"):format(record.source, points.command(shell.word(record.source), history.spell))
+end
+
+local function command(history, backup, position)
+	return points.command(points.arguments(backup, position), history.spell)
 end
 
 local function undo(history, newest)
 	local base, position = points.newest(history, newest)
-	return UNDO:format(points.arguments(base or newest, position))
+	return UNDO:format(command(history, base or newest, position))
 end
 
 local function refusal(store, history, record, newest, cause)
 	local revision = target_of(record).revision
 	if is_file(record) and points.find(store, history, newest, { revision = revision }) then
-		cause = ("%s. If the file holds this cluster's data, `etcd-bootstrap restore latest --to-revision %d` needs no file")
-			:format(cause, revision)
+		cause = ("%s. If the file holds this cluster's data, `%s` needs no file")
+			:format(cause, points.command(("latest --to-revision %d"):format(revision), history.spell))
 	end
 	return ("%s. %s"):format(cause, undo(history, newest))
 end
@@ -194,8 +198,8 @@ function rollback.advice(history, base, position, unusable)
 	local target = record and record.target or {}
 	local source = target.revision and discards_writes(history, record, base) and source_of(history, record)
 	if not source or source == unusable or not backup_order.is_good(source) then return nil end
-	return ("To keep the rollback to revision %d, run `etcd-bootstrap restore %s`. %s"):format(target.revision,
-		points.arguments(source, target.index and { index = target.index }), UNDO:format(points.arguments(base, position)))
+	return ("To keep the rollback to revision %d, run `%s`. %s"):format(target.revision,
+		command(history, source, target.index and { index = target.index }), UNDO:format(command(history, base, position)))
 end
 
 -- Returns the clusters that an operator has put in the place of one, oldest first, without their own successors.

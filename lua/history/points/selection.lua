@@ -20,6 +20,7 @@ local SHOWN = 5 -- names in one message
 
 ---@class SelectionOptions
 ---@field timeline any  the backup only stands for its timeline, so it may be damaged
+---@field copy boolean?  keys are copied from it, and this node's data stays
 
 ---Returns the names of the newest few backups, for a message.
 ---@param list Stored[]  oldest first
@@ -57,7 +58,8 @@ end
 local function advice(history, backup, unusable)
 	local base, position = points.newest(history, backup, unusable)
 	if not base then return nil end
-	return rollback.advice(history, base, position, unusable) or position and points.fallback(base, position), base
+	return rollback.advice(history, base, position, unusable)
+		or position and points.fallback(base, position, history.spell), base
 end
 
 ---Adds to the error of a damaged backup the newest point that an operator could restore instead.
@@ -121,14 +123,15 @@ function selection.find(store, history, wanted, node, options)
 		:format(store.what, wanted, selection.summary(complete)), "missing"
 end
 
-local function foreign(backup)
-	return ("%s is a backup of cluster %s, which this node was never a member of. To restore it anyway, first "
-		.. "move the state directory away (policy key `state_dir`, default DATA_DIR.state)")
-		:format(backup.name, backup.cluster_id)
+local function foreign(backup, options)
+	local remedy = options and options.copy and "To copy keys from it anyway, download it and pass the file"
+		or "To restore it anyway, first move the state directory away (policy key `state_dir`, default DATA_DIR.state)"
+	return ("%s is a backup of cluster %s, which this node was never a member of. %s")
+		:format(backup.name, backup.cluster_id, remedy)
 end
 
 local DOUBTS = {
-	foreign = function(_, latest) return foreign(latest.backup) end,
+	foreign = function(_, latest, options) return foreign(latest.backup, options) end,
 	unrelated = function(store, latest)
 		return ("there are backups of %d clusters that are unrelated, so \"latest\" is ambiguous in %s; pass a backup's name "
 			.. "to `etcd-bootstrap restore` (newest per cluster: %s)"):format(#latest.others, store.what,
@@ -189,7 +192,7 @@ function selection.latest(store, history, node, options)
 	if not backup then return none(store) end
 	if latest.doubt then
 		local sides = latest.doubt == "fell" and { backup, latest.others[1] } or latest.doubt ~= "foreign" and latest.others
-		return nil, with_archives(DOUBTS[latest.doubt](store, latest), history, sides or {}), "usage"
+		return nil, with_archives(DOUBTS[latest.doubt](store, latest, options), history, sides or {}), "usage"
 	end
 	if known and lacks(history, backup, known) then return nil, lacking(store, history, backup, known), "conflict" end
 	local damage = not backup.meta and backup.problem
@@ -224,7 +227,7 @@ function selection.for_restore(store, history, wanted, node, options)
 	for _, id in ipairs(node.clusters) do
 		if ancestry.related(history, id, backup.cluster_id) then return backup end
 	end
-	return nil, foreign(backup), "usage"
+	return nil, foreign(backup, options), "usage"
 end
 
 return selection

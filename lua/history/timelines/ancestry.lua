@@ -54,6 +54,7 @@ local ancestry = {}
 ---@field records TimelineRecord[]
 ---@field unreadable string?  why some file could not be read; set by catalog.read
 ---@field files string[]?  the store's other files, such as those of the WAL archive; likewise
+---@field spell SpellRestore?  for the commands in advice; set by `restore`
 
 ---A new timeline starts a whole number of steps above its source, so that nodes agree despite small differences.
 ancestry.STEP = 1000000000

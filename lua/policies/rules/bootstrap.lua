@@ -188,7 +188,7 @@ function bootstrap.marker(f)
 	local restarts = may_restart_unchecked(f)
 	if f.marker_unknown and not restarts then
 		-- The error of a custom store may not say what failed.
-		local prefix = f.marker_unknown:find "marker" and "not bootstrapping: " or "cannot read the bootstrap marker: "
+		local prefix = f.marker_named and "not bootstrapping: " or "cannot read the bootstrap marker: "
 		return plan.wait(prefix .. f.marker_unknown,
 			{ advice = "check that this node can read the bootstrap marker, at the location in the policy key marker" })
 	end

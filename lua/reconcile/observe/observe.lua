@@ -221,6 +221,7 @@ local function ask(run, f)
 	local seen, why = marking:join()
 	seen = seen or { marker_unknown = why }
 	f.marker, f.marker_tag, f.marker_unknown = seen.marker, seen.marker_tag, seen.marker_unknown
+	f.marker_named = f.marker_unknown and marker.is_named(f.marker_unknown)
 end
 
 -- (waits) Reads the data directory again, since etcd may have started or a volume been mounted while the pass waited,

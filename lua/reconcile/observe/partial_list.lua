@@ -16,6 +16,8 @@ local partial_list = {}
 ---@field recorded string?  the digest that the cluster's coordinator has recorded
 ---@field unknown string?  why that could not be read in this pass
 ---@field foreign string?  the refusal of the safety gate, if the digests show that the cluster is a neighbour's
+---@field fault string?  the first part of that refusal
+---@field advice string?  the rest
 ---@field doubt {detail: string, advice: string}?  nothing shows whether the cluster is this node's or a neighbour's
 
 local DEFAULT_TOKEN = "etcd-cluster" -- a node that joins through a seed has never needed a token
@@ -45,12 +47,14 @@ end
 function partial_list.observe(run, f)
 	local unlisted = clusters.unlisted_voters(f)
 	if not unlisted[1] then return end
-	local recorded, message, code = token_record.read(gateway.via(run, f.cluster), run.policy.keep, f.cluster.id)
-	local transient = NO_RESPONSE[code] or message and message:find "HTTP status 50[34]"
+	local recorded, message, code, status = token_record.read(gateway.via(run, f.cluster), run.policy.keep, f.cluster.id)
+	local transient = NO_RESPONSE[code] or status == 503 or status == 504
 	local own = token_record.digest(f.me)
 	f.partial_list = { unlisted = unlisted, own = (f.me.token ~= DEFAULT_TOKEN or own == recorded) and own or nil,
 		recorded = recorded or nil, unknown = transient and message or nil }
-	f.partial_list.foreign = recorded and not run.overrides["foreign-cluster"] and gate.foreign_cluster(f) or nil
+	if recorded and not run.overrides["foreign-cluster"] then
+		f.partial_list.foreign, f.partial_list.fault, f.partial_list.advice = gate.foreign_cluster(f)
+	end
 	local ours = own == recorded and f.me.token ~= DEFAULT_TOKEN or run.overrides["foreign-cluster"] or has_taken_part(f)
 	f.partial_list.doubt = f.inventory and not ours and doubt(f, unlisted) or nil
 end

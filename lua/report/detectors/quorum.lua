@@ -122,7 +122,7 @@ local function of_split(f, add)
 	if f.fork then return add("split-brain", f.fork.text .. " (split brain)", f.fork.advice) end
 	if clusters.two_with_quorum(f) then
 		local split = assert(plan.split_brain(f))
-		return add("split-brain", (advice.split(split.reason)), split.advice)
+		return add("split-brain", split.fault, split.advice)
 	end
 	local separate = {}
 	for key, probe in pairs(f.probes) do separate[#separate + 1] = probe.data_set and key or nil end

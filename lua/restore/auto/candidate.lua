@@ -166,7 +166,7 @@ local function download_failure(run, name)
 	if type(failure) ~= "table" or failure.name ~= name then return nil end
 	if run.acts and not candidate.backing_off(run, name) then return nil end
 	local message = tostring(failure.message)
-	if message:find(name, 1, true) then return message end
+	if message:find(failure.name, 1, true) then return message end
 	return ("the last attempt to restore backup %s failed: %s"):format(name, message)
 end
 

@@ -69,9 +69,9 @@ local function instead_of_cancel(policy, order, record)
 	if order.command == "recover" and record.kind ~= "recovery" then
 		return ("To keep the old data, run `%s`, and again with --yes"):format(command_line(policy, "recover", "--cluster"))
 	end
-	local again = advice.again(policy, record)
+	local again, needs_file = advice.again(policy, record), record.kind ~= "recovery" and advice.needs_file(record)
 	return ("To create it again, run `%s`%s%s"):format(again,
-		again:find "/path/to/" and ", with the path of a copy of that file on this node" or "",
+		needs_file and ", with the path of a copy of that file on this node" or "",
 		record.kind == "restore" and ". That loses every write after the restored point" or "")
 end
 

@@ -29,7 +29,7 @@ local function loop(node, sleep)
 		if turn and (turn.facts.order or misplaced) and follower.must_stop(node.services.run, turn.facts) then
 			return "order"
 		end
-		if turn and misplaced then return "misplaced", turn.plan.reason end
+		if turn and misplaced then return "misplaced", turn.plan end
 		if node.state == "start" and turn and supervised.healthy(turn.facts) then return "healthy" end
 		if not turn or not result then sleep() end
 	end
@@ -37,7 +37,7 @@ end
 
 ---The worker of "start": returns when the local etcd is a voter with quorum.
 ---@param node Supervisor
----@return string event, string? detail
+---@return string event, Plan? detail
 function running.until_healthy(node)
 	node.services.run = maintenance.begin(node)
 	return loop(node, function() reconcile.pause(node.services.run) end)
@@ -45,7 +45,7 @@ end
 
 ---The worker of "run".
 ---@param node Supervisor
----@return string event, string? detail
+---@return string event, Plan? detail
 function running.maintain(node)
 	local services = node.services
 	local election = task.spawn(services.coordinator.campaign, services.coordinator)
@@ -72,14 +72,15 @@ end
 ---Handles an etcd that is not a member of the working cluster. Its data can only be read reliably once it is stopped.
 ---The same result twice needs an operator, but is retried later: the provider or the peers may have been unreachable.
 ---@param node Supervisor
----@param reason string
-function running.on_misplaced(node, reason)
+---@param plan Plan
+function running.on_misplaced(node, plan)
+	local reason = plan.reason
 	if node.misplaced == reason then
 		node.misplaced = nil
 		return intervention.request(node, reason, function() return true end)
 	end
-	-- The advice after the semicolon is to restart, which happens here without an operator.
-	log.warn("stopping etcd to check whether this node must rejoin the cluster: " .. reason:match "^[^;]*")
+	-- The reason advises to restart, which happens here without an operator.
+	log.warn("stopping etcd to check whether this node must rejoin the cluster: " .. (plan.fault or reason))
 	node.misplaced = reason
 	stop.etcd(node, machine.resume)
 end

@@ -252,12 +252,13 @@ describe("`latest` after a restore whose cluster took no backup", function()
 			finally(function() replay_etcd.find, etcdutl.find = find_etcd, find_etcdutl end)
 			replay_etcd.find = function() return { { version = "3.6.0", path = "etcd" } } end
 			etcdutl.find = function() return "etcdutl" end
-			local run, f = { policy = { backup = { to = store } }, place = { path = dir:path "data" },
+			local run, f = { policy = { path = "/p.lua", backup = { to = store } }, place = { path = dir:path "data" },
 				state = states.open(dir:path "state", { readonly = true }) }, { me = {}, data_dir = {} }
 			local choice = assert(request.resolve(run, f, { backup = "latest" }))
 			local _, _, message = scratch.logged(request.stage, { run = run, facts = f, choice = choice, options = {} },
 				run.place.path)
-			assert.matches(advice(("55, run `etcd-bootstrap restore %s --to-index 56"):format(first)), message, 1, true)
+			local expected = advice(("55, run `etcd-bootstrap restore %s --to-index 56"):format(first))
+			assert.matches(expected:gsub("bootstrap restore", "%0 /p.lua"), message, 1, true)
 		end)
 
 		it("is refused with the recorded snapshot, also after an automatic restore of that", function()

@@ -61,6 +61,28 @@ describe("the advice of a refusal", function()
 		assert.matches(expected, refusal(second), 1, true)
 	end)
 
+	it("repeats the operator's command, and mentions the next upload only for a point after the archive", function()
+		local dir = scratch.new()
+		finally(function() dir:remove() end)
+		local run = { policy = { path = "p.lua", backup = { to = store, continuous = 10 } },
+			state = states.open(dir:path "state", { readonly = true }) }
+		local function resolve(options)
+			options.backup, options.given = "latest", { { name = "cluster" } }
+			return (select(2, request.resolve(run, { cluster = {}, data_dir = {} }, options, store:history())))
+		end
+		assert.matches("restore %S*p.lua %S+ %-%-to%-index 150 %-%-cluster`.*next upload", resolve { to_index = 151 })
+		assert.matches("is earlier than.*restore %S*p.lua %S+ %-%-cluster`$", resolve { to_time = 1 })
+	end)
+
+	it("is to pass the file, if keys are to be copied from another cluster's backup", function()
+		for _, wanted in ipairs { first, "latest" } do
+			local node = { clusters = { "77" } }
+			assert.matches("move the state directory", refusal(wanted, node))
+			local _, message = selection.for_restore(store, store:history(), wanted, node, { copy = true })
+			assert.matches("member of. To copy keys from it anyway, download it and pass the file$", message)
+		end
+	end)
+
 	it("is the same if the snapshot turns out to be damaged", function()
 		assert.matches(first .. " --to-index 150", selection.damaged(store:history(), second, "damaged"), 1, true)
 	end)

@@ -50,7 +50,7 @@ describe("reconcile.observe.observe", function()
 			unreadable = function(_, minor) return minor == 7 and 8 or nil end,
 			unfit = function(_, _, minor) return minor == 6 and "b is noted as removed" or nil end,
 		},
-		["standing.marker"] = { look = function(_, patience)
+		["standing.marker"] = { is_named = require("standing.marker").is_named, look = function(_, patience)
 			note("marker " .. patience)
 			return marker
 		end },
