@@ -37,7 +37,7 @@ local function told(path, raised, args)
 	if global then
 		text = syntax_errors.reword(path, source.texts[path] or "", text, { policy = true, unknown = global.unknown })
 	end
-	local name = args and text:match "a nil value %(field '([%w_]+)'%)"
+	local name = args and text:match "a nil value %(field '([%w_]+)'%)" -- external text: Lua
 	if name and args[name] == nil and (source.texts[path] or ""):find("%f[%w_]args%." .. name .. "%f[^%w_]") then
 		text = ("%s; args.%s is not set, so pass --set %s=VALUE"):format(text, name, name)
 	end

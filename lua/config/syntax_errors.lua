@@ -1,5 +1,6 @@
 -- Rewords Lua's errors about a script that uses the notation of JSON, YAML, Python, C or a word processor.
 -- No message quotes a value, which may be a secret.
+-- external text: Lua's compiler
 -- SPDX-License-Identifier: MIT
 local schema = require "config.schema"
 

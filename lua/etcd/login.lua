@@ -96,7 +96,7 @@ local function renewal_time(token)
 end
 
 -- What a member answered to the password -> true | nil, message, code, HTTP status
-local function conclude(l, url, response)
+local function conclude(l, url, response) -- external text: etcd
 	local text = login.said(response)
 	if response.status == 200 then
 		local token, cluster_id = token_of(response)

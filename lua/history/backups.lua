@@ -16,6 +16,7 @@ local FULL = { "no space left", "disk quota exceeded", "quotaexceeded", "storage
 ---@return true?, string?, Code?, "full"?
 function backups.classify(ok, message, code)
 	for _, text in ipairs(not ok and FULL or {}) do
+		-- external text: a store's OS or service
 		if tostring(message):lower():find(text, 1, true) then return nil, message, code, "full" end
 	end
 	return ok, message, code

@@ -63,7 +63,7 @@ function sample_output.warnings(policy, note)
 	local function sample(output, exec) return render(policy, output, image, exec) end
 	for _, output in ipairs(policy.output or {}) do
 		local script = type(output.template) == "string" and output.template:match "([^/]*)%.lua$"
-		if script and (sample(output) or ""):find "return function" then
+		if script and (sample(output) or ""):find "return function" then -- external text: a user's template
 			table.insert(warnings, ("output %s gets the source of %s, which is read as a text template; to run it, put it in "
 				.. "templates/ and name it %q"):format(output.path, output.template, script))
 		end

@@ -137,7 +137,7 @@ end
 ---@param argv string[]
 ---@param env table<string, string|false>
 ---@return string?
-function trial.run(argv, env)
+function trial.run(argv, env) -- external text: etcd
 	local processor = made_for(etcd_version.path(argv[1]))
 	if not processor then return nil end
 	local metrics = told.flag(argv, "listen-metrics-urls") or env.ETCD_LISTEN_METRICS_URLS

@@ -64,6 +64,7 @@ end
 local function inspect_address(found, by)
 	local policy, f = by.policy, by.facts
 	if by.ready or standby.is(policy) then return end
+	-- external text: etcd
 	found.foreign = (by.failure or ""):match "listen tcp %[?([%x.:]-)%]?:%d+: bind: cannot assign requested address"
 	if found.foreign or not f or f.me.running or not f.me.address or not f.me.peer_urls[1] then return end
 	if f.data_dir.state == "hidden" or overrides.setting(policy, "listen-peer-urls") then return end

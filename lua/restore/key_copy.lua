@@ -60,7 +60,7 @@ local function call(self, path, body)
 		local response, message, code = gateway.call(self.via, path, body, { repeatable = true })
 		if response or code == "auth" then return nil, response, message, code end
 		for text, refusal in pairs(REFUSALS) do
-			if tostring(message):find(text, 1, true) then return nil, nil, message, refusal end
+			if tostring(message):find(text, 1, true) then return nil, nil, message, refusal end -- external text: etcd
 		end
 		if self.via.endpoints == endpoints then -- requests that fail together skip only one member
 			self.via.endpoints = table.move(endpoints, 2, #endpoints, 1, {})

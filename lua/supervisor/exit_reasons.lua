@@ -3,6 +3,7 @@
 -- Invariant: intact data is never classed `data`, because keep.repair moves such data aside. So only the fatal message
 -- counts as evidence of damage, and an error of the operating system takes precedence over it.
 -- spec/integration/supervisor/exits_spec.lua provokes each class on etcd 3.4 to 3.7, with each logger.
+-- external text: etcd
 -- SPDX-License-Identifier: MIT
 local auto_tls = require "etcd.auto_tls"
 local database = require "etcd.storage.database"

@@ -76,6 +76,7 @@ function script.start(answers)
 		server:set("/" .. n, bytes_of(answer))
 		here.url, here.proxy = ("http://127.0.0.1:%d/%d"):format(port, n), false
 		local response, why, code = request(here)
+		-- external text: the URL of the mock
 		why = why and why:gsub(here.url:gsub("%p", "%%%0"), (o.url:gsub("%%", "%%%%"))) or nil
 		return response, why, code
 	end

@@ -79,7 +79,7 @@ function testing.load(path, o)
 	local args = table.move(o.args, 1, #o.args, 1, {})
 	for key, value in pairs(o.set) do args[key] = tostring(value) end
 	local p, why = policies.load(beside(path), { args = args, path = o.path })
-	if not p then error(why, why:find "^%S+%.lua:" and 0 or 2) end
+	if not p then error(why, why:find "^%S+%.lua:" and 0 or 2) end -- external text: Lua's FILE:LINE
 	sources[p] = scenario.load_call(path, o)
 	return callable(p)
 end

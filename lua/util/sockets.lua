@@ -96,6 +96,7 @@ function sockets.file_limit(listener, name)
 	for _, pid in ipairs(fs.list "/proc" or {}) do
 		local process = pid:find "^%d+$" and "/proc/" .. pid
 		if process and (fs.read(process .. "/comm") or ""):find(name, 1, true) and holds(process, listener) then
+			-- external text: Linux
 			return math.tointeger(tonumber((fs.read(process .. "/limits") or ""):match "Max open files +(%d+)"))
 		end
 	end

@@ -96,7 +96,7 @@ end
 ---@return function?, string?
 function source.compile(text, path, env, options)
 	local chunk, message = load(text, "@" .. path, "t", env)
-	if message and message:find "^C stack overflow" then
+	if message and message:find "^C stack overflow" then -- external text: Lua
 		message = path .. ": tables, blocks or expressions are nested beyond Lua's limit of about 200 levels"
 	end
 	if not (chunk and options and options.record_holes) then return chunk, message end

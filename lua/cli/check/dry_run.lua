@@ -95,7 +95,7 @@ local function trace(value, names, on_read, name)
 end
 
 local function is_type_error(message)
-	return tables.any(TYPE_ERRORS, function(pattern) return message:find(pattern) end)
+	return tables.any(TYPE_ERRORS, function(pattern) return message:find(pattern) end) -- external text: Lua
 end
 
 -- What the top level of the policy has read can reach a function only through a variable.
@@ -141,7 +141,7 @@ local function excuse(policy, facts, message, reload)
 		results = { policy.decide(copy) }
 	end, facts)
 	if results and results[1] == nil then return results[2] and "`decide` may return that error on purpose" end
-	if last == "cluster" and message:find "a nil value %(field 'cluster'%)" then return nil end
+	if last == "cluster" and message:find "a nil value %(field 'cluster'%)" then return nil end -- external text: Lua
 	return made_up and ("the sample has no real `%s`"):format(made_up)
 		or doubt_about_host(policy, policy.decide, seen, reload)
 end

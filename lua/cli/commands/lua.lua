@@ -37,7 +37,7 @@ local function compiled(text, env)
 	if f then return f end
 	local why
 	f, why = load(text, "=prompt", "t", env)
-	return f, why, why ~= nil and (why .. "\n" .. unfinished):find "<eof>%f[\n\0]" ~= nil
+	return f, why, why ~= nil and (why .. "\n" .. unfinished):find "<eof>%f[\n\0]" ~= nil -- external text: Lua
 end
 
 local function answer(f)

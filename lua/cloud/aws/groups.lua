@@ -137,6 +137,7 @@ function groups.answer_hook(o)
 		},
 	}
 	local refusal = response and response.error -- its code is ValidationError, as for any invalid request
+	-- external text: AWS
 	if answer or refusal and refusal.message:lower():find "no active lifecycle action" then return true end
 	return nil, why, code
 end

@@ -120,6 +120,7 @@ end
 
 -- "User initiated (2026-01-02 03:04:05 GMT)", moto says UTC; many reasons come without a time.
 local function since(reason)
+	-- external text: EC2
 	local day, time, zone = (reason or ""):match "%((%d%d%d%d%-%d%d%-%d%d) (%d%d:%d%d:%d%d) (%u%u%u)%)"
 	return (zone == "GMT" or zone == "UTC") and date.parse(day .. "T" .. time .. "Z") or 0
 end

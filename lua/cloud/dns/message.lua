@@ -204,6 +204,7 @@ function message.read(bytes)
 	local fine, m = pcall(read, bytes)
 	if fine then return m end
 	local cause = tostring(m):gsub("^.-:%d+: ", "")
+	-- external text: Lua
 	if cause:find "^bad argument" then cause = "the response is truncated" end -- string.unpack ran out of bytes
 	return nil, ("malformed DNS response (%s); check the name server and any DNS proxy"):format(cause), "parse"
 end

@@ -170,6 +170,7 @@ end
 local function owner_of(set)
 	local owner = { keeps = {} }
 	for _, value in ipairs(set.values) do
+		-- external text: a TXT record
 		local cluster, token = value:match '^"etcd%-bootstrap cluster=(%x+) token=(%S*)"$'
 		local kept = value:match '^"(%u+ %S+)"$'
 		if cluster then owner.cluster, owner.token = cluster, token end

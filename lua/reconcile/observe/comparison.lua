@@ -201,6 +201,7 @@ end
 local function hash_when_applied(run, probe, revision)
 	for attempt = 1, HASH_ATTEMPTS do
 		local sample, refusal = hash_of(run, probe, revision)
+		-- external text: etcd
 		local transient = refusal == "refused" or not probe.outvoted and (refusal or ""):find "future revision"
 		if not transient or attempt == HASH_ATTEMPTS then return sample, refusal end
 		tasks.sleep(CATCH_UP * attempt)
@@ -217,6 +218,7 @@ local function hash_in_turn(run, probes)
 		local revision = first and first.revision > first.compacted and first.revision or 0
 		local sample, refusal = hash_when_applied(run, probe, revision)
 		hashes[i], first = sample, first or sample
+		-- external text: etcd
 		local moved = sample and first and sample.position ~= first.position or (refusal or ""):find "compacted"
 		overtaken = overtaken or moved and not probe.outvoted or false
 	end

@@ -116,6 +116,7 @@ function arguments.problem(o)
 			:format(what, o.service)
 	end
 	local fine, why = pcall(protocols.encode, o)
+	-- external text: Lua's FILE:LINE
 	if not fine then return ("%s: params: %s"):format(what, (why:gsub("^%S+:%d+: ", ""))) end
 end
 

@@ -87,6 +87,7 @@ end
 
 -- The permission that is missing, as an IAM policy writes it.
 local function permission(call, found)
+	-- external text: AWS
 	return found and found.message:match "not authorized to perform:? ([%w-]+:%w+)" or call.o.permission
 		or call.action and call.o.service .. ":" .. call.action
 end
