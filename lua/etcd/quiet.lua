@@ -13,7 +13,7 @@ local version = require "etcd.version"
 
 local quiet = {}
 
-local OMITTED, INVALID_TOKEN = {}, "none"
+local OMITTED, INVALID_TOKEN = {}, "-" -- too short to be redacted, as any other value of that header is
 local CHECK_LASTS, CHECK_TIMEOUT = 1, 2 -- seconds
 
 local function ignores_tokens(probes)

@@ -230,7 +230,8 @@ local function summary(r)
 	local f, unready = r.history.facts, r.unready
 	local parts = {
 		("<p>This node: <span class=%s>%s</span> <span class=dim>since %s</span></p>"):format(
-			not unready and "good" or r.person and "bad" or "wait", state_label(r), time(r.since)),
+			not unready and "good" or r.person and "bad" or "wait", state_label(r),
+			time(r.state == "run" and r.running_since or r.since)),
 		(unready or state_label(r) == "standby") and "" or "<p>Local etcd is a voter, and the cluster has quorum.</p>",
 		plans(r), client_urls(f),
 		("<p class=dim>Coordinator of cluster maintenance: %s</p>"):format(

@@ -22,6 +22,7 @@ local observe = require "reconcile.observe.observe"
 ---@field current SupervisorState?
 ---@field state string  its public name
 ---@field since number  Unix time
+---@field running_since number?  when this etcd first reached "run"; a reload does not change it
 ---@field worker Task?
 ---@field queue {event: string, detail: any, from: any}[]
 ---@field wakeup Event  set when an event is queued
@@ -66,6 +67,7 @@ function machine.enter(node, state, detail)
 	node.current = node.states[state]
 	if node.current.name then state = node.current.name(node) end
 	if state ~= node.state then node.since = task.time() end
+	if state ~= "start" then node.running_since = state == "run" and (node.running_since or node.since) or nil end
 	if state ~= "person" then node.person = nil end
 	node.state, node.services.etcd.ready = state, state == "run"
 	node.endpoints:publish(node)

@@ -20,6 +20,7 @@ local task = require "core.task"
 ---@field policy_error string?  why the policy file is not in force
 ---@field state string
 ---@field since number  Unix time
+---@field running_since number?  see Supervisor
 ---@field unready string?  why the local etcd is not a voter with quorum
 ---@field unready_cause string?
 ---@field planned boolean?  `unready` is the reason of the last plan
@@ -107,7 +108,7 @@ function report.of(node, hold_back)
 	local turn, coordinator = services.history.turn, services.coordinator
 	local r = {
 		version = proc.version(), policy = services.policy, state = node.state, since = node.since, person = node.person,
-		unready = why.reason, unready_cause = why.cause, planned = why.planned,
+		unready = why.reason, unready_cause = why.cause, planned = why.planned, running_since = node.running_since,
 		obstacle = why.reason and not node.person and turn
 			and (turn.refusal and plan_report.refusal(turn.refusal) or steps.obstacle(services.run)) or nil,
 		policy_error = node.policy_error, exit_classes = exit_reasons.CLASSES,

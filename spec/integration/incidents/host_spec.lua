@@ -1,6 +1,7 @@
 -- Faults of a node's volume and certificate that a running etcd does not notice at once.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
+local cluster = require "spec.integration.cluster"
 local fs = require "core.fs"
 local kept = require "spec.integration.kept"
 local pki = require "spec.integration.pki"
@@ -41,6 +42,24 @@ describe("a supervised node", function()
 		kept.settle(w, "a")
 		await_no_problem(w)
 		kept.stop_all(w, "a")
+	end)
+
+	world.it("redacts no ordinary word from its status page, and keeps its time across a reload", function(w)
+		pki.self_issuing(w)
+		world.write(w.root .. "/password", "correct horse")
+		w.etcd.user, w.etcd.password_file = "'root'", ("%q"):format(w.root .. "/password")
+		w.policy.exec = ("{ %q }"):format(assert(cluster.binary "3.6"))
+		kept.founded(w, "none")
+		local function page() return kept.get(w, "none", "/").body end
+		local since, entered = page():match "This node: .-</p>", kept.status(w, "none").supervise.since
+		world.wait(function() return os.time() > entered + 1 end, 5, "the clock has advanced")
+		w.machines.none.run:kill "HUP"
+		world.wait(function()
+			local status = kept.status(w, "none").supervise
+			return status.state == "run" and status.since > entered
+		end, 20, "the reload has finished")
+		assert.same({ since }, { page():match "This node: .-</p>", page():match "%[secret%]" })
+		kept.stop_all(w, "none")
 	end)
 
 	world.it("reports a peer certificate that will be rejected, while its connections are still open", function(w)
