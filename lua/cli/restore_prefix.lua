@@ -174,7 +174,7 @@ return function(policy, options)
 		return abort(exit.TIMEOUT, plan.no_cluster(f) .. ". --prefix needs a running cluster; --cluster restores a lost one")
 	end
 	common.show_progress(options)
-	local status, message = test_directory.use(policy.state_dir, function(dir)
+	local status, message = test_directory.use(policy, function(dir)
 		return copy(run, f, options, dir)
 	end, "restore-prefix")
 	return status or abort(exit.FAILED, message)

@@ -8,7 +8,6 @@ local fs = require "core.fs"
 local log = require "core.log"
 local proc = require "core.proc"
 local state_file = require "util.state_file"
-local states = require "etcd.storage.state"
 
 local files = {}
 
@@ -30,7 +29,8 @@ local function state_of(path)
 	if not text and code ~= "missing" then return nil, why, code end
 	local stat = text and fs.stat(path, { follow = true })
 	if not stat then return {} end
-	return { text = text, mode = ("%04o"):format(stat.mode), owner = states.owner_of(path) }
+	local owner = proc.uid() == 0 and { uid = stat.uid, gid = stat.gid } or nil -- only root can set it
+	return { text = text, mode = ("%04o"):format(stat.mode), owner = owner }
 end
 
 local function put(path, state)
@@ -95,7 +95,7 @@ end
 -- cannot be written the outputs are written all the same, since etcd may wait for them.
 local function note(journal, list)
 	if not journal or not list[1] or not list[2] and not list[1].reload then return end
-	local fine, why = state_file.write(journal, with_texts(list, crypto.base64))
+	local fine, why = state_file.write(journal, with_texts(list, crypto.base64), { inherit = false }) -- see `read`
 	if not fine then
 		log.warn(("cannot save a copy of the output files for rollback, so a crash now could leave only some "
 			.. "files updated: %s"):format(why))

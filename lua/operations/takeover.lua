@@ -39,7 +39,7 @@ Takeover.__index = Takeover
 local function send(self, action)
 	local dir = self.policy.state_dir
 	return fs.write(dir .. REQUEST, json.encode { command = self.command, action = action },
-		{ mode = "0600", owner = states.owner_of(dir) })
+		{ mode = "0600", inherit = true })
 end
 
 -- Sends a request, and waits until the supervisor has complied or exited.
@@ -136,7 +136,7 @@ end
 ---@param message string
 function takeover.reply(dir, state, message)
 	local text = json.encode { state = state, message = log.escape(message) }
-	if fs.read(dir .. REPLY) ~= text then fs.write(dir .. REPLY, text, { mode = "0600" }) end
+	if fs.read(dir .. REPLY) ~= text then fs.write(dir .. REPLY, text, { mode = "0600", inherit = true }) end
 end
 
 ---Locks the state directory for a command, first suspending the supervisor if one is running. etcd keeps running.
@@ -154,7 +154,7 @@ function takeover.begin(policy, command)
 		local ok, message, code = suspend_supervisor(self)
 		if not ok then return nil, message, code end
 	end
-	local state, message, code = states.open(policy.state_dir)
+	local state, message, code = states.open(policy.state_dir, { policy = policy })
 	if not state then return nil, message, code end
 	self.state = state
 	return self

@@ -30,7 +30,7 @@ end
 ---@param policy Policy
 ---@return State?, string?, Code?
 function boot.memory_for(policy)
-	local state, why, code = states.open(policy.state_dir)
+	local state, why, code = states.open(policy.state_dir, { policy = policy })
 	if state or code == "conflict" then return state, why, code end
 	if datadir.read(datadir.of(policy)).state ~= "member" then return nil, why end
 	state = assert(states.open(policy.state_dir, { readonly = true }))

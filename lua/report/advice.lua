@@ -5,6 +5,7 @@ local clusters = require "facts.clusters"
 local facts = require "sdk.facts"
 local liveness = require "facts.liveness"
 local plan = require "sdk.plan"
+local shell = require "util.shell"
 local tables = require "util.tables"
 
 ---What a node's probe and its provider show.
@@ -52,8 +53,9 @@ function advice.start_here(s)
 		.. "see why etcd is not running"
 	text = table.concat({ text, advice.hidden_data(f) }, ". ")
 	if not host.root_only then return text end
-	return ("%s. Only root can write to %s: if the service runs as another user, as the packaged unit does, make that "
-		.. "user the owner"):format(text, table.concat(host.root_only, ", "))
+	return ("%s. Only root can write to %s: if etcd runs as user etcd, as in the packaged units, run "
+		.. "`chown -R etcd: %s`, and likewise for any other user but root")
+		:format(text, table.concat(host.root_only, ", "), shell.paths(host.root_only))
 end
 
 ---@param probe Probe?

@@ -8,6 +8,7 @@ local certificates = require "etcd.certificates"
 local datadir = require "etcd.storage.datadir"
 local fork = require "util.fork"
 local mounts = require "etcd.storage.mounts"
+local ownership = require "etcd.storage.ownership"
 local shell = require "util.shell"
 local tables = require "util.tables"
 local task = require "util.task"
@@ -21,7 +22,9 @@ local task = require "util.task"
 ---@field not_file boolean?  the lock is not a regular file; only `owner` is set besides
 ---@field user string
 ---@field owner string
+---@field owner_uid integer?
 ---@field mode string  octal
+---@field remedy string?  how to get access, if more is known than that the user needs it
 ---@field assumed "caller"|"owner"|nil  how the service's user was guessed
 
 local permissions = {}
@@ -64,10 +67,66 @@ local function denial(directory, uid, paths)
 			local inside = path:sub(1, #directory) == directory
 			return {
 				path = path, wanted = directory .. suffix, directory = inside and directory or nil,
-				user = user_name(uid), owner = user_name(stat.uid), mode = ("%04o"):format(stat.mode),
+				user = user_name(uid), owner = user_name(stat.uid), owner_uid = stat.uid, mode = ("%04o"):format(stat.mode),
 			}
 		end
 	end
+end
+
+-- Returns the advice to run a recursive command on all of this node's own directories, if `directory` is one of them.
+local function advise_recursive(policy, command, directory)
+	local shared = ownership.shared(directory, policy)
+	if not shared then return ("run `%s %s`"):format(command, shell.paths(ownership.directories(policy))) end
+	return ("let that user write to %s and to etcd's own files there. Do not change that directory recursively, because "
+		.. "it also holds %s"):format(directory, shared)
+end
+
+---Returns the advice that gives one of this node's directories to a user, together with the others.
+---@param policy Policy
+---@param user string  as chown takes it
+---@param directory string
+---@return string
+function permissions.hand_over(policy, user, directory)
+	return advise_recursive(policy, "chown -R " .. shell.word(user), directory)
+end
+
+-- Returns what would lose its owner if a user got another UID.
+local function files_of(policy, uid)
+	local list, tls = ownership.directories(policy), policy.etcd.tls or {}
+	for _, path in ipairs { tls.key or false, tls.peer_key or false, tls.probe_key or false, policy.etcd.password_file } do
+		local real = path and fs.realpath(path)
+		if real and (fs.stat(real) or {}).uid == uid and not tables.contains(list, real) then table.insert(list, real) end
+	end
+	return list
+end
+
+local function advise_uid(policy, one, uid)
+	if one.user == tostring(uid) then return ("run the service as UID %d here too"):format(one.owner_uid) end
+	local user, taken, files = shell.word(one.user), one.owner ~= tostring(one.owner_uid), files_of(policy, uid)
+	return ("stop the service here, run `usermod %s-u %d %s%s`, give %s any other local file of UID %d, and start the "
+		.. "service%s"):format(taken and "-o " or "", one.owner_uid, user,
+		files[1] and (" && chown -R %s %s"):format(user, shell.paths(files)) or "", one.user, uid,
+		taken and (". User %s then shares that UID and can read etcd's data, unless you give it another UID first")
+			:format(one.owner) or "")
+end
+
+-- Other nodes depend on the store's owner and mode, so no command may change them.
+local function store_remedy(policy, one, uid)
+	if one.owner_uid == 0 or one.owner_uid == uid then
+		return ("check that the shared storage is mounted. If no other node uses the store yet, %smake UID %d the owner of "
+			.. "%s with full access, and run the service as that UID on every node. Otherwise keep the owner, and compare "
+			.. "this node's user and mount with theirs"):format(
+			one.directory and "" or "create it, let that user reach it, ", uid, one.wanted)
+	end
+	return ("keep the store's owner, on which other nodes may depend: it is UID %d, and the service has UID %d here. If "
+		.. "the other nodes run as UID %d, %s. If they do not, compare this node's mount with theirs")
+		:format(one.owner_uid, uid, one.owner_uid, advise_uid(policy, one, uid))
+end
+
+local function store_denial(policy, directory, uid)
+	local one = denial(directory, uid, {})
+	if one then one.backups, one.remedy = true, one.user and store_remedy(policy, one, uid) end
+	return one
 end
 
 ---@return Denial[]
@@ -77,6 +136,10 @@ local function local_denials(policy, uid)
 	list[#list + 1] = place.wal_dir and denial(place.wal_dir, uid, {}) or nil
 	list[#list + 1] = denial(policy.state_dir, uid, { "/lock", "/supervisor.lock" })
 	if list[2] and list[2].path == list[1].path then table.remove(list, 2) end -- a common parent
+	for _, one in ipairs(list) do
+		one.remedy = one.directory and (one.owner_uid == uid and advise_recursive(policy, "chmod -R u+rwX", one.directory)
+			or permissions.hand_over(policy, one.user, one.directory))
+	end
 	return list
 end
 
@@ -104,9 +167,8 @@ function permissions.explain(policy, errors)
 	local stored = backups and joined:find(backups, 1, true) and last.stored
 	for _, text in ipairs(backups and denials or {}) do
 		local new = not last.errors:find(text, 1, true)
-		if new and text:find(backups, 1, true) then stored = denial(backups, proc.uid(), {}) end
+		if new and text:find(backups, 1, true) then stored = store_denial(policy, backups, proc.uid()) end
 	end
-	if stored then stored.backups = true end
 	last = { errors = joined, denied = denials[1] and local_denials(policy, proc.uid()) or {}, stored = stored }
 	last.denied[#last.denied + 1] = stored
 	return last.denied
@@ -130,7 +192,7 @@ function permissions.predict(policy)
 	local uid, assumed = service_user(policy)
 	local list, backups = local_denials(policy, uid), uid ~= 0 and backup_directory(policy)
 	local found = backups and task.within(MOUNT_TIMEOUT, fork.call, backups, function()
-		local one = denial(backups, uid, {})
+		local one = store_denial(policy, backups, uid)
 		return one and json.encode(one)
 	end)
 	list[#list + 1] = found and json.decode(found) or nil
@@ -140,8 +202,9 @@ function permissions.predict(policy)
 		table.insert(list, { path = path, wanted = path, not_file = true, owner = user_name(lock.uid) })
 	end
 	for _, one in ipairs(list) do one.assumed = assumed end
-	local root_only = {}
-	for i, one in ipairs(uid == 0 and local_denials(policy, ANY_USER) or {}) do root_only[i] = one.wanted end
+	local root_only = tables.filter(uid == 0 and ownership.directories(policy) or {}, function(directory)
+		return (denial(directory, ANY_USER, DATA_PATHS) or {}).directory ~= nil
+	end)
 	return list, root_only[1] and root_only
 end
 
@@ -193,9 +256,7 @@ function permissions.describe(one)
 	elseif one.not_file then
 		return ("the lock %s, which belongs to %s, is not a regular file"):format(one.path, one.owner), "move it away"
 	end
-	local remedy = not one.directory and ("give user %s access to %s"):format(one.user, one.wanted)
-		or one.owner == one.user and ("run `chmod -R u+rwX %s`"):format(shell.path(one.directory))
-		or ("run `chown -R %s %s`"):format(one.user, shell.path(one.directory))
+	local remedy = one.remedy or ("give user %s access to %s"):format(one.user, one.wanted)
 	return ("permission denied for user %s at %s, which belongs to %s and has mode %s"):format(one.user, one.path,
 		one.owner, one.mode), one.assumed == "caller"
 			and ("if the service runs as %s, %s; otherwise run this command as root"):format(one.user, remedy)

@@ -220,7 +220,7 @@ function restore_test.run(run, history, backup)
 	local delay = settings.continuous and settings.continuous + ARCHIVE_DELAY or 0
 	local test = { run = run, settings = settings, history = history, backup = backup, cache = {},
 		deadline = task.now() + math.min(delay, backup.at + delay - task.time()) }
-	local done, message, code = test_directory.use(run.policy.state_dir, function(dir)
+	local done, message, code = test_directory.use(run.policy, function(dir)
 		if history.unreadable then return nil, history.unreadable end
 		log.info(("testing a restore of backup %s"):format(backup.name))
 		test.dir = dir

@@ -300,7 +300,7 @@ end
 function scratch_etcd.start(source, dir, binary, environment)
 	if fs.stat(dir) then return nil, ("cannot start a scratch etcd in %s: it already exists"):format(dir), "conflict" end
 	---@type any, string?, Code?
-	local ok, message, code = fs.mkdir(dir, { mode = "0700" })
+	local ok, message, code = fs.mkdir(dir, { mode = "0700", inherit = true })
 	if not ok then return nil, message, code end
 	ok, message, code = run_etcdutl("snapshot restore", source, "snapshot", "restore", source, "--skip-hash-check",
 		"--data-dir=" .. dir, "--name=" .. NAME, "--initial-cluster=" .. CLUSTER, "--initial-cluster-token=" .. NAME,

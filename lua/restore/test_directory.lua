@@ -5,6 +5,7 @@
 local format_size = require "report.members".size
 local fs = require "core.fs"
 local installer = require "etcd.storage.installer"
+local ownership = require "etcd.storage.ownership"
 local task = require "util.task"
 
 local test_directory = {}
@@ -50,13 +51,13 @@ end
 
 ---(waits) Returns the results of test(dir). The code is "conflict" if the directory is in use.
 ---@generic T
----@param state_dir string
+---@param policy Policy
 ---@param test fun(dir: string): T?, string?
 ---@param name "restore-prefix"?  the default is "restore-test"
 ---@return T?, string?, Code?
-function test_directory.use(state_dir, test, name)
-	local dir, user = state_dir .. "/" .. (name or "restore-test"), USERS[name or "restore-test"]
-	local ok, message = fs.mkdir(state_dir, PRIVATE)
+function test_directory.use(policy, test, name)
+	local dir, user = policy.state_dir .. "/" .. (name or "restore-test"), USERS[name or "restore-test"]
+	local ok, message = ownership.mkdir(policy.state_dir, policy.etcd.data_dir)
 	if not ok then return nil, ("%s; the %s needs the policy's `state_dir`"):format(message, user), "io" end
 	local lock <close>, lock_error, lock_code = fs.lock(dir .. ".lock")
 	if lock_code == "conflict" then return nil, ("another %s is running on this node"):format(user), "conflict" end

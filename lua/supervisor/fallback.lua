@@ -161,7 +161,7 @@ function fallback:restartable()
 	local saved, message = self.binary:read "a" ---@type any, string?
 	self.binary:close()
 	self.binary = nil
-	if saved then saved, message = fs.write(path, saved, { mode = "0700" }) end
+	if saved then saved, message = fs.write(path, saved, { mode = "0700", inherit = true }) end
 	if not saved then
 		log.warn(("cannot save the previous etcd binary: %s. If the new binary does not start, reinstall the old one")
 			:format(message))

@@ -192,7 +192,7 @@ local function lost_certificate(policy)
 	local tls = policy.etcd.tls
 	local entry = tls.issue and not fs.stat(tls.key) and locator.find(policy.path, policy.args)
 	if not entry or paths.identity(entry.state_dir) == paths.identity(policy.state_dir) then return nil end
-	local store <close>, message, code = states.open(policy.state_dir)
+	local store <close>, message, code = states.open(policy.state_dir, { policy = policy })
 	if store or code == "conflict" then return nil end
 	return ("%s: this node's certificate cannot be saved: %s. Correct the policy key state_dir, which was %s")
 		:format(policy.path, message, entry.state_dir), entry

@@ -79,7 +79,7 @@ end
 ---@return boolean? reopened  `store` was replaced, because the directory has become usable
 function state_dir:check()
 	if self.store.unusable then
-		local store = states.open(self.policy.state_dir)
+		local store = states.open(self.policy.state_dir, { policy = self.policy })
 		return store and (self:adopt(store))
 	end
 	local ok, message = self.store:save()

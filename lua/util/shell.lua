@@ -24,4 +24,13 @@ function shell.path(path)
 	return shell.word(paths.absolute(path) or path)
 end
 
+---Returns paths as the arguments of a command, each as from `path`.
+---@param list string[]
+---@return string
+function shell.paths(list)
+	local words = {}
+	for i, path in ipairs(list) do words[i] = shell.path(path) end
+	return table.concat(words, " ")
+end
+
 return shell

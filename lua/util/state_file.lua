@@ -34,12 +34,12 @@ end
 ---Replaces a file atomically and durably, if it is replaceable. Only the owner can read the new file.
 ---@param path string
 ---@param document table
----@param owner {uid: integer, gid: integer}?  by default, root gives the file to the owner of its directory
+---@param options {inherit: boolean}?  by default, root gives the file to the owner of its directory
 ---@return true?, string?, Code?
-function state_file.write(path, document, owner)
+function state_file.write(path, document, options)
 	local ok, message, code = state_file.replaceable(path)
 	if not ok then return nil, message, code end
-	return fs.write(path, json.encode(document) .. "\n", { mode = "0600", inherit = true, owner = owner })
+	return fs.write(path, json.encode(document) .. "\n", { mode = "0600", inherit = not options or options.inherit })
 end
 
 return state_file

@@ -59,7 +59,6 @@ describe("restore", function()
 			}),
 			["etcd.storage.state"] = {
 				open = function() return closed(run.state) end,
-				owner_of = function() end,
 			},
 			["standing.marker"] = marker,
 			["etcd.storage.installer"] = installer,

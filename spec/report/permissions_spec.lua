@@ -19,6 +19,7 @@ describe("the inspection of the permissions", function()
 				stat = function(path) return files[path], nil, not files[path] and "missing" or nil end, realpath = function() end,
 				read = function(path) return texts[path], nil, not texts[path] and "denied" or nil end,
 			},
+			["etcd.storage.ownership"] = { shared = function() end, directories = function() return { "/v/data", "/v/state" } end },
 			["core.proc"] = { uid = function() return uid end },
 			["util.fork"] = { call = function(_, f) return f() end },
 		})

@@ -241,10 +241,11 @@ describe("the list of problems", function()
 	end)
 
 	it("names a path that the service cannot use, and its owner", function()
-		local denial = { path = "/state/lock", wanted = "/state/lock", directory = "/state", user = "etcd", owner = "root", mode = "0600" }
+		local denial = { path = "/state/lock", wanted = "/state/lock", directory = "/state", user = "etcd", owner = "root", mode = "0600",
+			remedy = "run `chown -R etcd /state`" }
 		local text = text_of(facts(), { plan = START, host = { denied = { denial } } })
 		assert.matches("^permission denied for user etcd at /state/lock, which belongs to root and has mode 0600; run `chown %-R etcd /state`", text)
-		denial.directory, denial.assumed = nil, "caller"
+		denial.remedy, denial.assumed = nil, "caller"
 		assert.matches("if the service runs as etcd, give user etcd access to /state/lock; otherwise run this command as root",
 			text_of(facts(), { host = { denied = { denial } } }), 1, true)
 	end)

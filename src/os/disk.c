@@ -122,7 +122,7 @@ static bool step_link(char path[PATH_MAX], struct trouble *t)
 
 /* Set path to what `from` links to, in the end: a file, or a name that is still free.  realpath
  * would not do, for the file that /etc/foo points to in /run is gone after each boot. */
-static bool resolve(const char *from, char path[PATH_MAX], struct trouble *t)
+static bool resolve(const char *from, char path[PATH_MAX], bool inherit, struct trouble *t)
 {
 	struct stat st;
 
@@ -142,6 +142,12 @@ static bool resolve(const char *from, char path[PATH_MAX], struct trouble *t)
 			    "the path is another user's symlink in a world-writable directory; use "
 			    "a different path",
 			    EACCES);
+		/* The directory's owner must not direct root's write to another file. */
+		if (inherit && geteuid() == 0 && st.st_uid != 0)
+			return refuse(t,
+			    "the path is another user's symlink, which root does not follow here; "
+			    "remove the link",
+			    EACCES);
 		if (!step_link(path, t))
 			return false;
 	}
@@ -150,16 +156,23 @@ static bool resolve(const char *from, char path[PATH_MAX], struct trouble *t)
 
 void disk_inherit(int fd, const char *path)
 {
-	char parent[PATH_MAX];
-	struct stat file, dir;
+	const char *slash = strrchr(path, '/');
+	struct stat file, dir, entry;
+	struct trouble ignored;
 
 	if (geteuid() != 0 || fstat(fd, &file) != 0)
 		return;
 	/* The directory's owner must not gain a file of root's by linking or moving it here. */
 	if (!S_ISDIR(file.st_mode) && (file.st_size != 0 || file.st_nlink != 1))
 		return;
-	if (parent_of(path, parent) && stat(parent, &dir) == 0 && dir.st_uid != 0)
+	/* Nor by changing a link in path after fd was opened: the file must be in this directory.
+	 */
+	int parent = open_parent(path, &ignored);
+	if (parent >= 0 && fstat(parent, &dir) == 0 && dir.st_uid != 0 &&
+	    fstatat(parent, slash ? slash + 1 : path, &entry, AT_SYMLINK_NOFOLLOW) == 0 &&
+	    entry.st_dev == file.st_dev && entry.st_ino == file.st_ino)
 		(void)!fchown(fd, dir.st_uid, dir.st_gid);
+	close_fd(&parent);
 }
 
 /* chown first: it takes set-id bits away. */
@@ -245,7 +258,7 @@ static bool place(const char *target, const char *data, size_t n, const struct a
 	if (fd < 0)
 		return stuck(t, "creating a temporary file in the same directory failed", errno);
 	int lock = fcntl(fd, F_DUPFD_CLOEXEC, 0); /* holds the lock until the file has its name */
-	bool ok = give(fd, target, a, t) && fill(fd, data, n, t) && has_room(fd, a->room, t);
+	bool ok = give(fd, temporary, a, t) && fill(fd, data, n, t) && has_room(fd, a->room, t);
 	if (close(fd) != 0 && ok && errno != EINTR)
 		ok = stuck(t, "", errno);
 	if (ok && way == FRESH)
@@ -280,7 +293,7 @@ bool disk_put(const char *path, const char *data, size_t n, const struct access 
 
 	if (way == FRESH)
 		return place_durably(path, data, n, a, way, t);
-	return resolve(path, target, t) && place_durably(target, data, n, a, way, t);
+	return resolve(path, target, a->inherit, t) && place_durably(target, data, n, a, way, t);
 }
 
 static void remove_abandoned(int dir, const char *name)
@@ -300,7 +313,7 @@ bool disk_sweep(const char *path, struct trouble *t)
 	char target[PATH_MAX];
 	const struct dirent *entry;
 
-	if (!resolve(path, target, t))
+	if (!resolve(path, target, false, t))
 		return false;
 	int fd = open_parent(target, t);
 	DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;

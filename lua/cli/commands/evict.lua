@@ -25,7 +25,7 @@ local tasks = require "util.task"
 
 -- Changes the stored journal, unless a supervisor or `run` has locked it; those keep it current themselves.
 local function update_journal(policy, change)
-	local ok, message, code = states.amend(policy.state_dir, change)
+	local ok, message, code = states.amend(policy.state_dir, change, policy)
 	return ok or code == "conflict", message
 end
 

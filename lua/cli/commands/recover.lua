@@ -15,7 +15,6 @@ local log = require "core.log"
 local name_takeover = require "standing.name_takeover"
 local observe = require "reconcile.observe.observe"
 local origin = require "standing.origin"
-local ownership = require "restore.ownership"
 local plan = require "sdk.plan"
 local rebuild = require "restore.recovery.rebuild"
 local replacement = require "restore.order.replacement"
@@ -137,7 +136,6 @@ end
 ---@return integer status
 ---@return Id? starting  the cluster that the supervisor is about to start
 local function act(policy, options)
-	ownership.mkdir(policy, policy.state_dir) -- takeover.begin reports a failure
 	local node <close>, message = takeover.begin(policy, "recover")
 	local ok
 	if node then ok, message = installer.repair(datadir.of(policy)) end

@@ -8,7 +8,6 @@ local exit = require "reconcile.exit"
 local installer = require "etcd.storage.installer"
 local observe = require "reconcile.observe.observe"
 local operation_lock = require "operations.operation_lock"
-local ownership = require "restore.ownership"
 local repair = require "operations.repair"
 local runs = require "reconcile.runs"
 local states = require "etcd.storage.state"
@@ -100,7 +99,6 @@ local function finish_unsupervised(run, f)
 end
 
 local function act(policy, options)
-	ownership.mkdir(policy, policy.state_dir) -- takeover.begin reports a failure
 	local node <close>, message = takeover.begin(policy, "repair")
 	local ok
 	if node then ok, message = installer.repair(datadir.of(policy)) end

@@ -19,13 +19,13 @@ local log = require "core.log"
 local manual_restore = require "restore.manual_restore"
 local name_takeover = require "standing.name_takeover"
 local origin = require "standing.origin"
-local ownership = require "restore.ownership"
+local ownership = require "etcd.storage.ownership"
+local permissions = require "report.permissions"
 local points = require "history.points.points"
 local replacement = require "restore.order.replacement"
 local request = require "restore.request"
 local restore_prefix = require "cli.restore_prefix"
 local selection = require "history.points.selection"
-local shell = require "util.shell"
 local standing = require "standing.standing"
 local states = require "etcd.storage.state"
 local takeover = require "operations.takeover"
@@ -79,10 +79,10 @@ end
 
 local function report(run, f, options, staged, record)
 	local name, point = staged.source.name, staged.point
-	local owner, count = states.owner_of(run.place.path), #f.founding.list
+	local owner, count = ownership.owner(run.place.path), #f.founding.list
 	if not options.owner and owner and owner.uid == 0 then
-		log.warn(("the restored files belong to root; if etcd runs as another user, run `chown -R USER: %s %s`")
-			:format(shell.path(run.place.path), shell.path(run.policy.state_dir)))
+		log.warn(("the restored files belong to root; if etcd runs as another user, %s")
+			:format(permissions.hand_over(run.policy, "USER:", run.place.path)))
 	end
 	if count > 1 and record.steps > 1 then
 		log.info(("the new cluster starts at revision %d, above that of an earlier restore or recovery. If another node "
@@ -124,8 +124,8 @@ local function rebuild(job)
 end
 
 local function restore_node(policy, options)
-	ownership.mkdir(policy, policy.state_dir, options.owner) -- states.open reports a failure
-	local state <close>, state_error = states.open(policy.state_dir)
+	if options.owner then fs.mkdir(policy.state_dir, { mode = "0700", inherit = true, owner = options.owner }) end
+	local state <close>, state_error = states.open(policy.state_dir, { policy = policy })
 	if not state and takeover.offered(policy.state_dir) then
 		state_error = ("%s. That is the supervisor: add --cluster, or stop the service on every node"):format(state_error)
 	end

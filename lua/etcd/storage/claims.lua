@@ -5,7 +5,7 @@ local fs = require "core.fs"
 local datadir = require "etcd.storage.datadir"
 local mounts = require "etcd.storage.mounts"
 local state_file = require "util.state_file"
-local states = require "etcd.storage.state"
+local ownership = require "etcd.storage.ownership"
 
 local claims = {}
 
@@ -37,12 +37,10 @@ local function promise(place, claim)
 		list = claim.list,
 	}
 	local ok, why, code = state_file.replaceable(place.claim)
-	if ok then ok, why, code = fs.mkdir(place.path, { mode = "0700", inherit = true }) end
-	if not ok then return nil, why, code end
-	local whose = states.owner_of(place.path)
-	ok, why, code = fs.mkdir(place.claim:match "^(.*)/", { mode = "0700", inherit = true, owner = whose })
-	if ok and backup then ok, why, code = fs.mkdir(place.earlier, { mode = "0700", owner = whose }) end
-	if ok then ok, why, code = state_file.write(place.claim, document, whose) end
+	for _, directory in ipairs { place.path, place.claim:match "^(.*)/", backup and place.earlier or nil } do
+		if ok then ok, why, code = ownership.mkdir(directory, place.path) end
+	end
+	if ok then ok, why, code = state_file.write(place.claim, document) end
 	if ok and not backup then remove_guard(place) end
 	return ok, why, code
 end

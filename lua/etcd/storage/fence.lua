@@ -22,8 +22,8 @@ end
 ---@return true?, string?, Code?
 function fence.create(place, reason)
 	local path = place.path .. "/proxy"
-	if fs.write(path, reason .. "\n", { mode = "0644" }) then return true end
-	return fs.write(path, "", { mode = "0644" }) -- this fits on a full disk
+	if fs.write(path, reason .. "\n", { mode = "0644", inherit = true }) then return true end
+	return fs.write(path, "", { mode = "0644", inherit = true }) -- this fits on a full disk
 end
 
 ---@param place table

@@ -146,7 +146,9 @@ function installer.stage(place, cluster_id, build, options)
 	ok, message, code = fs.mkdir(root, PRIVATE)
 	if ok and wal_root then ok, message, code = fs.mkdir(wal_root, PRIVATE) end
 	if ok then ok, message, code = build(data, wal, root) end
-	if ok and options and options.automatic then ok, message, code = fs.write(data .. AUTOMATIC, "", { mode = "0600" }) end
+	if ok and options and options.automatic then
+		ok, message, code = fs.write(data .. AUTOMATIC, "", { mode = "0600", inherit = true })
+	end
 	local owner = ok and proc.uid() == 0 and fs.stat(place.path, { follow = true })
 	if owner then ok, message, code = execute { "chown", "-R", "--", owner.uid .. ":" .. owner.gid, root, wal_root } end
 	if ok then ok, message, code = walk(data, fs.sync) end

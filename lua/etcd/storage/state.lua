@@ -10,8 +10,8 @@
 local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
-local proc = require "core.proc"
 local guarded = require "util.guarded"
+local ownership = require "etcd.storage.ownership"
 local shell = require "util.shell"
 local state_file = require "util.state_file"
 
@@ -191,24 +191,18 @@ end
 
 State.__close = State.close
 
---- Whom files have to belong to that root makes in a directory, or in the place of a file, since etcd, and the
---- supervisor with it, may run as another user.  nil: they stay this user's.  Who is not root can give nothing away,
---- and may well have a directory of root's, as Kubernetes makes them by `fsGroup`.
-function state.owner_of(path)
-	local stat = proc.uid() == 0 and fs.stat(path, { follow = true })
-	return stat and { uid = stat.uid, gid = stat.gid } or nil
-end
-
 -- Makes the directory and takes the lock.
-local function claim_dir(dir)
-	local fine, why, code = fs.mkdir(dir, { mode = "0700", inherit = true })
+local function claim_dir(dir, policy)
+	local fine, why, code = ownership.mkdir(dir, policy and policy.etcd.data_dir)
 	if code == "denied" then
 		why = ("%s; create the state directory for this user, or set the policy key `state_dir`"):format(why)
 	end
 	if not fine then return nil, why, code == "conflict" and "io" or code end -- a conflict is the lock's
 	local stat = fs.stat(dir, { follow = true })
 	if stat and stat.mode & 63 ~= 0 then
-		log.warn(("the state directory %s is accessible to other users; run chmod 700 %s"):format(dir, shell.path(dir)))
+		log.warn(("the state directory %s is accessible to other users; %s"):format(dir, ownership.shared(dir, policy)
+			and "it has other uses too, so keep its mode, and prefer a dedicated `state_dir`"
+			or "run chmod 700 " .. shell.path(dir)))
 	end
 	local lock
 	lock, why, code = fs.lock(dir .. "/lock")
@@ -221,14 +215,15 @@ local function claim_dir(dir)
 end
 
 ---@param dir string
----@param o {readonly: boolean?}?  readonly: no lock, no write, a missing directory is an empty memory
+---@param o {readonly: boolean?, policy: Policy?}?  readonly: no lock, no write, a missing directory is an empty
+---memory. policy: a new directory is for the owner of its data directory
 ---@return State|nil, string?, Code?
 function state.open(dir, o)
 	o = o or {}
 	local self = setmetatable({ dir = dir, readonly = o.readonly }, State)
 	if not o.readonly then
 		local why, code
-		self.lock, why, code = claim_dir(dir)
+		self.lock, why, code = claim_dir(dir, o.policy)
 		if not self.lock then return nil, why, code end
 	end
 	self.record, self.memory = load(self, "journal.json", journal_of), load(self, "memory.json", memory_of)
@@ -246,13 +241,14 @@ end
 ---write, since `run` cannot start meanwhile.
 ---@param dir string
 ---@param change fun(journal: Journal)  may be called twice
+---@param policy Policy?  as for `open`
 ---@return true|nil, string?, Code?  "conflict" if another process holds the lock
-function state.amend(dir, change)
+function state.amend(dir, change, policy)
 	local preview = journal_of(state_file.read(dir .. "/journal.json") or {}) or assert(journal_of {})
 	local before = json.encode(preview)
 	change(preview)
 	if json.encode(preview) == before then return true end
-	local locked <close>, message, code = state.open(dir)
+	local locked <close>, message, code = state.open(dir, { policy = policy })
 	if not locked then return nil, message, code end
 	change(locked:journal())
 	return locked:save()
