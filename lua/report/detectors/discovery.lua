@@ -28,7 +28,7 @@ function discovery.detect(s, add)
 	if not f then return end
 	local partial = f.partial_list or {}
 	if partial.foreign then
-		add("foreign-cluster", partial.fault or partial.foreign, partial.advice)
+		add("foreign-cluster", partial.fault or assert(partial.foreign), partial.advice)
 	elseif partial.doubt then
 		add("member-unlisted", partial.doubt.detail, partial.doubt.advice).expected = f.inventory.lag > 0
 	elseif health.is_own_quorum(f) then
