@@ -10,6 +10,7 @@ local plan = require "sdk.plan"
 local rebuild = require "restore.recovery.rebuild"
 local request = require "restore.request"
 local scope = require "restore.order.scope"
+local stored_alarms = require "restore.stored_alarms"
 local succession = require "standing.succession"
 local survey = require "restore.recovery.survey"
 local survivors = require "restore.recovery.survivors"
@@ -29,6 +30,8 @@ local precheck = {}
 ---@field occupied boolean?  `command` passes only once this node's data is out of the way
 ---@field rolled_back RolledBack?  which the recovery would undo
 ---@field revision integer?  of the survivor; an upper bound if its etcd reports none
+---@field revisions table<string, integer>?  that the survivors have reported, by name
+---@field tied string[]?  the names of the best survivors, if several report the same progress
 ---@field repeats_rollback boolean?  `latest` stands for a recorded rollback
 
 local function with(base, fields)
@@ -73,15 +76,39 @@ local function is_ahead(progress, other)
 	return (progress.revision or 0) > (other.revision or 0)
 end
 
-local function furthest_peer(f)
-	local best
+-- Returns the probes of the members that have data, in the same order on every node.
+local function with_data(f)
+	local list = {}
 	for _, key in ipairs(check.sorted(f.probes)) do
 		local probe = f.probes[key]
-		local has_data = probe.cluster_id == f.data_dir.cluster_id and probe.peer_url ~= f.me.peer_urls[1]
-			and not probe.progress.blank
-		if has_data and (not best or is_ahead(probe.progress, best.progress)) then best = probe end
+		if probe.cluster_id == f.data_dir.cluster_id and not probe.progress.blank then table.insert(list, probe) end
+	end
+	return list
+end
+
+local function furthest_peer(f)
+	local best
+	for _, probe in ipairs(with_data(f)) do
+		local is_peer = probe.peer_url ~= f.me.peer_urls[1]
+		if is_peer and (not best or is_ahead(probe.progress, best.progress)) then best = probe end
 	end
 	return best
+end
+
+-- Returns the probes of the usable survivors that have reported this progress.
+local function level_with(run, f, progress)
+	local corrupt = stored_alarms.corrupt(run.place.database) or {}
+	return tables.filter(progress.revision and with_data(f) or {}, function(probe)
+		local id = probe.member_id or (tables.find(probe.members, "name", probe.name) or {}).id
+		return clusters.instance(f.inventory, probe.key) and not corrupt[id]
+			and probe.progress.revision == progress.revision and not is_ahead(progress, probe.progress)
+	end)
+end
+
+local function add_comparison(result, f, tied)
+	result.revisions, result.tied = {}, tied[2] and {}
+	for _, probe in ipairs(with_data(f)) do result.revisions[probe.name or probe.key] = probe.progress.revision end
+	for i, probe in ipairs(result.tied and tied or {}) do result.tied[i] = probe.name or probe.key end
 end
 
 -- Returns the facts that a peer would gather, as far as they show from here. If this node's data is usable, it counts
@@ -140,9 +167,13 @@ function precheck.recovery(run, f, cluster_id, usable)
 	local best = best_survivor(here, usable)
 	if not best then return nil end
 	local stop_all = tables.any(f.probes, function(probe) return probe.passed_over end) or nil
+	local tied = stop_all and {} or level_with(run, here, best.recovery.progress)
+	-- Every node must name the same one of them.
+	if tied[2] and tied[1].peer_url ~= f.me.peer_urls[1] then best = seen_from(here, tied[1], usable) end
 	local result = { kind = "recovery", node = best ~= here and best.me.name or nil, stop_all = stop_all,
 		rolled_back = best.recovery.rolled_back, revision = best.recovery.progress.revision or best.recovery.ceiling,
 		refusal = gate_refusal(stop_all and alone(best) or best) }
+	add_comparison(result, here, tied)
 	if not result.refusal and best == here then
 		local binary, message = rebuild.tools(run)
 		result.refusal = not binary and message or nil

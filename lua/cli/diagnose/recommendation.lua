@@ -17,6 +17,7 @@ local overview = require "report.status"
 local plan = require "sdk.plan"
 local precheck = require "restore.precheck"
 local private = require "util.private"
+local quorum = require "report.detectors.quorum"
 local restore = require "restore.restore_commands"
 local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
@@ -144,13 +145,25 @@ end
 ---@field node string?  on which to run it; nil if it is to run on every node
 ---@field first string?  what must be done before it
 ---@field refusal string?  why there is no command
+---@field tied boolean?  `node` holds only if the comparison in `first` finds no better one
+
+-- A revision counts only the writes that a member knows to be committed, and no node can read another's WAL.
+local function compare_wals(names)
+	return ("choose the node: %s report the same revision, but some may lack acknowledged writes. Compare the line `WAL` "
+		.. "of this report on each. Take the highest term, then the highest last index, then the first in this list")
+		:format(table.concat(names, ", "))
+end
 
 ---@return NextStep
 local function next_step(run, f, result)
 	local step = { kind = result.kind, refusal = result.refusal }
 	step.command = not step.refusal and (result.cluster_command or result.command) or nil
 	if result.kind == "recovery" or step.command and result.cluster_command then step.node = result.node or f.me.name end
-	if result.cluster_command or not step.command then return step end
+	if step.command and result.tied then
+		step.tied, step.first = true, compare_wals(result.tied)
+			.. (result.stop and ". Then stop the service on that node, and start it again afterwards" or "")
+	end
+	if step.tied or result.cluster_command or not step.command then return step end
 	if result.stop_all then
 		step.first = ("stop the service on every node, and start it again on %s afterwards"):format(step.node)
 	elseif result.stop then
@@ -171,6 +184,8 @@ local function after_lost_quorum(run, f, d)
 	d.survivors = ranking:join()
 	d.restore = d.survivors[1] and remedy(run, f, d.lost, d.survivors)
 	local result = checked or unchecked_form(run, d) --[[@as table]]
+	if result.revisions then survivors.add_revisions(d.survivors, result.revisions) end
+	d.moved = tables.any(d.lost.members, function(member) return quorum.has_moved(f, d.lost, member) end) or nil
 	d.step = checked and next_step(run, f, result) or nil
 	d.cluster_command, d.cluster_attempt = result.cluster_command, result.cluster_attempt
 	if result.kind == "recovery" then

@@ -105,10 +105,12 @@ end
 
 local function recommend_recovery(lines, d)
 	local condition, best = "only if most members have lost their data for good, ", d.survivors[1]
+	if d.moved then condition = "only if most members cannot return to their registered peer URLs with their data, " end
 	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
 	-- A survivor that reports no revision is listed last, but may be the furthest ahead.
 	local ranked = best and (not d.survivors[2] or d.survivors[#d.survivors].revision)
 	local node = d.step and d.step.node or ranked and best.name
+	if d.step and d.step.tied then node = ("the node with the newest WAL (on %s if all are equal)"):format(node) end
 	table.insert(lines, ("\n%srun the command below on %s. It rebuilds the cluster from that node's data. Without --yes, "
 		.. "it only shows what may be lost"):format(condition,
 		node and printable(node) or "the node with the highest WAL term and index"))
@@ -193,8 +195,8 @@ function diagnosis.text(d)
 	for _, text in ipairs(advice_of(d)) do table.insert(lines, "  " .. printable(text)) end
 	if d.policy_note then table.insert(lines, "  " .. printable(d.policy_note)) end
 	if d.lost then
-		table.insert(lines, ("\nsurviving members of cluster %s, highest reported revision first:")
-			:format(hex(d.lost.id)))
+		table.insert(lines, ("\nsurviving members of cluster %s%s:"):format(hex(d.lost.id),
+			(d.survivors[1] or {}).revision and ", highest reported revision first" or ""))
 		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one, d.step))) end
 		if not d.survivors[1] then table.insert(lines, "  none") end
 		if d.store_problem then table.insert(lines, "a backup may be newer: " .. printable(d.store_problem)) end

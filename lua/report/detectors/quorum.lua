@@ -4,6 +4,7 @@ local advice = require "report.advice"
 local clusters = require "facts.clusters"
 local data_sets = require "facts.data_sets"
 local health = require "report.health"
+local liveness = require "facts.liveness"
 local plan = require "sdk.plan"
 local ports = require "report.detectors.ports"
 local tables = require "util.tables"
@@ -21,14 +22,30 @@ local function own_state(s)
 	return (f.me.running or f.data_dir.locked or (s.supervisor or {}).running) and "starting" or "stopped"
 end
 
+---Returns whether a member's instance runs its etcd, although nothing responds at the registered peer URL.
+---@param f Facts
+---@param cluster Cluster
+---@param member Member
+---@return boolean
+function quorum.has_moved(f, cluster, member)
+	local registered = clusters.probe_at(f, member.peer_urls[1])
+	if not f.inventory or not registered or advice.state_of_probe(registered) == "running" then return false end
+	return tables.any(liveness.own_instances(member, f.inventory), function(instance)
+		local probe = f.probes[instance.id] or {}
+		return probe.cluster_id == cluster.id and (probe.member_id or member.id) == member.id
+	end)
+end
+
 -- Returns the names of the voters by their state, and in `silent` those other than this node that do not respond.
 local function count_voters(s, cluster, voters)
 	local f = s.facts
 	local found = { running = {}, starting = {}, stopped = {}, unreachable = {}, unresolved = {}, empty = {}, damaged = {},
-		terminated = {}, silent = {} }
+		terminated = {}, moved = {}, silent = {} }
 	for _, member in ipairs(voters) do
 		local silent, state = clusters.silent(member, f.probes), advice.state_of_member(f, cluster, member)
-		if silent and advice.is_here(f, member) then
+		if quorum.has_moved(f, cluster, member) then
+			state = "moved"
+		elseif silent and advice.is_here(f, member) then
 			state = own_state(s)
 		elseif silent and state ~= "empty" and state ~= "terminated" then
 			table.insert(found.silent, plan.who(member))
@@ -72,6 +89,9 @@ local function advise_return(found, count)
 	elseif found.stopped[1] then
 		return ("Start etcd on %s; %s. If the service is already running there, read its log, and check the network and "
 			.. "the firewall between the nodes"):format(stopped_members(found), NO_RESTORE)
+	elseif found.moved[1] then
+		return ("Restart %s with the registered peer URLs, which loses nothing. If those addresses are gone, the cluster "
+			.. "needs a recovery"):format(advice.names(found.moved))
 	elseif found.unresolved[1] then
 		return advice.resolve(found.unresolved)
 	elseif found.starting[1] and not found.unreachable[1] then
@@ -86,7 +106,7 @@ local function quorum_advice(s, cluster, count, found)
 	local alone = s.damaged and not cluster.members[2] and (f.desired or 1) == 1
 	local after = s.after or f.supervised and s.turn and s.turn.plan
 	if alone or after and after.action == "wait" and after.advice or health.discards_writes(f) then return nil end
-	local may_return = #found.starting + #found.stopped + #found.unreachable + #found.unresolved
+	local may_return = #found.starting + #found.stopped + #found.unreachable + #found.unresolved + #found.moved
 	local lost = found.empty[1] or found.damaged[1] or found.terminated[1]
 	if lost and #found.running + may_return < majority then
 		return advise_recovery(s, found)
@@ -109,7 +129,7 @@ local function of_lost_quorum(s, cluster, add)
 		plan.hex(cluster.id), needed) }
 	if count == 0 then count_instances(s, found) end
 	for _, group in ipairs { { "unreachable", found.silent }, { "terminated", found.terminated },
-		{ "without data", found.empty }, { "damaged", found.damaged } } do
+		{ "without data", found.empty }, { "damaged", found.damaged }, { "at an unregistered peer URL", found.moved } } do
 		if group[2][1] then table.insert(parts, ("%s: %s"):format(group[1], advice.names(group[2]))) end
 	end
 	local code = count <= 1 and health.is_single_node(s.facts) and "no-quorum/local" or "no-quorum"

@@ -265,4 +265,12 @@ function survivors.rank(run, f, lost)
 	return list
 end
 
+---Completes a ranking with the revisions that members have reported only on their peer ports.
+---@param list Survivor[]
+---@param revisions table<string, integer>  by name
+function survivors.add_revisions(list, revisions)
+	for _, one in ipairs(list) do one.revision = one.revision or revisions[one.name] end
+	table.sort(list, further)
+end
+
 return survivors

@@ -37,6 +37,12 @@ local CASES = {
 		{ members = { "a", "b", "c", "d", "e" }, machines = { c = "dead", d = "dead", e = "dead" }, supervisor = {},
 			answers = { a = "no-quorum", b = "no-quorum" }, http = { ["http://10.0.0.12:2379/v3/maintenance/status"] = AHEAD } },
 		"recover --cluster", has = "below on b%." },
+	["has the WALs compared if survivors report the same revision"] = {
+		{ me = "b", members = { "a", "b", "c", "d", "e" }, machines = { c = "dead", d = "dead", e = "dead" }, supervisor = {},
+			answers = { a = "no-quorum", b = "no-quorum" } },
+		"recover --cluster", has = "newest WAL %(on a if all are equal.*a, b report the same revision" },
+	["claims no ranking if no survivor has reported a revision"] = {
+		{ disk = "member", machines = DEAD }, "recover", lacks = "highest" },
 	["checks the survivor's command from a damaged node"] = {
 		{ disk = "member", answers = { b = "no-quorum", c = "refused" }, supervisor = DAMAGED }, "recover", has = "below on b%." },
 	["restores if the only survivor is damaged"] = {
