@@ -225,9 +225,10 @@ causes.TABLE = {
 			{ "no-quorum", "member-down", "too-few-voters", "not-ready/starting", "not-started" }),
 	},
 	["split-brain"] = {
-		meaning = "A second cluster serves beside this node's.",
+		meaning = "A second cluster serves beside this node's, or the backup store shows that one has.",
 		runbook = "runbooks/split-brain.md", severity = "critical", subject = "cluster", logged = false,
 		explains = all(WRONG_CLUSTER, { "member-down", "learner-stuck", "too-few-voters", "member-unlisted" }),
+		variants = { stored = { explains = { "job-failed/fork" } } }, -- only the backup store shows it
 	},
 	["state-dir-unusable"] = {
 		meaning = "The supervisor cannot lock or write its state directory, so it cannot remove members.",

@@ -14,7 +14,13 @@ local function represents_its_fault(job, failed)
 	return job == (tables.find(failed, "name", job.part_of) or tables.find(failed, "part_of", job.part_of))
 end
 
+-- The fork job has not failed if it has found a second cluster. The probes may show that one too.
+local function add_fork(job, add)
+	add("split-brain/stored", job.error, job.advice).because = "split-brain"
+end
+
 local function add_failed(s, job, add)
+	if job.name == "fork" and job.critical then return add_fork(job, add) end
 	local variant, because = ("job-failed/%s"):format(job.part_of), attribution.of(s, job.cause, job.error)
 	local problem = add(causes.get(variant) and variant or "job-failed",
 		job.critical and job.error or ("job %s: failed: %s"):format(job.name, job.error),

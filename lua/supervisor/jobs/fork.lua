@@ -171,7 +171,7 @@ function fork:report(f)
 	end
 	return {
 		condition = text and "failed" or "ok", critical = forked, error = text, advice = advice,
-		cause = f and (f.fork or clusters.two_with_quorum(f)) and "split-brain" or nil,
+		cause = forked and "split-brain" or nil,
 		part_of = text and not forked and "backup" or nil,
 		metrics = { { "timeline_forked", "gauge",
 			"1 if another cluster with the same origin has quorum, or writes backups to the store.",

@@ -207,6 +207,9 @@ describe("a restore beside a running cluster", function()
 			world.wait(function()
 				return kept.get(w, name, "/metrics").body:find("\netcd_bootstrap_timeline_forked 1\n", 1, true)
 			end, 20, name .. " reports the fork")
+			world.await_match('\netcd_bootstrap_problem{cause="split%-brain"[^\n]* 1\n',
+				function() return kept.get(w, name, "/metrics").body end)
+			assert.matches('"cause":"split%-brain","detail"', command(w, name, 0, "status", "--json"))
 		end
 		w:must_get("a", "k", "later")
 		kept.stop_together(w, "a d")

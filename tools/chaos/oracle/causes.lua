@@ -56,7 +56,8 @@ local PRESENT = {
 }
 
 PRESENT["split-brain"] = function(truth)
-	return evidence.clusters(truth) > 1
+	return evidence.clusters(truth) > 1 or truth.backups and truth.forked
+		or lists.any(truth.nodes, function(node) return node.copy_of end)
 		or lists.any(truth.nodes, function(node) return node.faults.paused end) -- its cluster is unknown
 end
 

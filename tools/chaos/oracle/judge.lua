@@ -53,7 +53,8 @@ end
 function judge.view(truth, view)
 	local me, faults, found = truth.nodes[view.node], evidence.faults(truth), {}
 	local names_fork = lists.any(view.problems, function(problem)
-		return problem.subject == "fork" or problem.subject == "registration" and problem.detail:find "belong to cluster"
+		return problem.cause == "split-brain" or problem.subject == "fork"
+			or problem.subject == "registration" and problem.detail:find "belong to cluster"
 	end)
 	local stopped_side = names_fork and truth.forked and evidence.clusters(truth) < 2 -- its backups and its name remain
 	if stopped_side then table.insert(faults, "an earlier fork") end
