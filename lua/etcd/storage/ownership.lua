@@ -93,16 +93,7 @@ end
 local function chown(policy, owner)
 	-- "USER:" selects the user's login group. -h: links inside the state directory are not followed.
 	local spec = (owner:find ":" or owner:find "^%d+$") and owner or owner .. ":"
-	local command = { "chown", "-h", "--", spec }
-	for _, directory in ipairs { policy.etcd.data_dir, policy.state_dir } do
-		local foreign, stat = foreign_entry(directory), fs.stat(directory, { follow = true })
-		if not foreign then
-			table.insert(command, resolved(directory))
-		elseif not (stat and fs.fits(directory, { owner = owner, mode = ("%04o"):format(stat.mode) })) then
-			return nil, ("--owner %s: refusing to change the owner of %s, which also holds %s; set its owner yourself, or "
-				.. "use a dedicated directory"):format(owner, directory, foreign)
-		end
-	end
+	local command = { "chown", "-h", "--", spec, policy.etcd.data_dir .. "/.", policy.state_dir .. "/." }
 	for _, name in ipairs(STATE_FILES) do
 		local path = policy.state_dir .. "/" .. name
 		if fs.stat(path) then command[#command + 1] = path end
