@@ -87,6 +87,7 @@ describe("commands", function()
 		}),
 		["reconcile.replacement"] = { decide = function() return { action = says.unready and "wait" or "start", reason = says.unready } end },
 		["reconcile.policy_trial"] = { error = function() return says.raises, says.untried end },
+		["report.restart_check"] = { obstacle = function() return says.cannot_restart end },
 		["operations.operation_lock"] = { in_progress = function() return says.under_way end, observe = function() end },
 		["cli.diagnose.supervisor"] = { read = function() end }, ["report.log"] = { causes = function() end },
 		["report.host"] = { inspect = function(by) return { unreadable = by.unreadable } end, detect = require "report.host".detect },
@@ -275,7 +276,7 @@ describe("commands", function()
 		local propose = says.run.propose
 		assert.equal("start", propose({}).action)
 		for key, why in pairs { unready = "b is silent", under_way = "b is getting another etcd", unregistered = "dns: denied",
-			raises = "Lua error in decide", untried = "cannot fork" } do
+			raises = "Lua error in decide", untried = "cannot fork", cannot_restart = "a segment is missing" } do
 			says = { [key] = why }
 			local plan = propose {}
 			assert.equal("wait", plan.action)

@@ -126,8 +126,8 @@ bool rule_repair_needed(const struct view *v, const struct plan *p, struct why *
 	const struct member *own = own_member(v);
 
 	(void)p;
-	if (v->data.state == DATA_DAMAGED || (own && is_wrong(v, own)) ||
-	    v->repair.irreversible || (v->repair.cause && !v->me.running))
+	if (v->data.state == DATA_DAMAGED || (own && is_wrong(v, own)) || v->repair.irreversible ||
+	    (v->repair.cause && !v->me.running))
 		return true;
 	return rule_no(why, "nothing shows that this node's data is damaged or differs from the "
 			    "majority's; to rebuild it anyway, pass `--override repair-needed`");

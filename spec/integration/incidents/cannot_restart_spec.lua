@@ -61,7 +61,7 @@ local OBSTACLES = {
 		world.write(w.root .. "/store", "")
 		return "backup", function() assert(os.remove(w.root .. "/store") and os.rename(w.root .. "/away", w.root .. "/store")) end
 	end,
-	function(w, pids)
+	function(_, pids)
 		kept.kill(pids.c, "STOP")
 		return "", function() kept.kill(pids.c, "CONT") end
 	end,

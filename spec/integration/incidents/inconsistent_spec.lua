@@ -18,9 +18,9 @@ local function supervise_with_check(w, name, version)
 		keep = ("{ interval = 0.5, restart = { 0.2, 2 }, listen = '%s:2382', repair = true }"):format(w:address(name)) })
 end
 
--- Leaves c stopped, with a wrong value.
+-- Leaves c stopped, with a wrong value. Before 3.6, the check knows the peers only from a Raft snapshot.
 local function start(w, version, names)
-	w.policy.exec = ("{ %q }"):format(assert(cluster.binary(version)))
+	w.policy.exec = ("{ %q, '--snapshot-count=1' }"):format(assert(cluster.binary(version)))
 	kept.founded(w, names)
 	w:must_put("a", "key", VALUE)
 	w:must_get("c", "key", VALUE)

@@ -1,0 +1,32 @@
+-- Which problems of the host keep a running etcd from being restarted.
+-- SPDX-License-Identifier: MIT
+local fragmented = require "spec.support.fragmented"
+local fresh = require "spec.support.fresh"
+local scratch = require "spec.support.scratch"
+local supervisor = require "spec.support.supervisor"
+
+describe("the restart check", function()
+	local function cause(policy, host, except)
+		local services = supervisor.services(policy)
+		local check = fresh("report.restart_check", { ["report.host"] = host and { inspect = function() return host end } })
+		return (select(2, check.obstacle(services.policy, services.state_dir.store, (fragmented "b"), except)))
+	end
+
+	it("finds missing files and a full volume, except what the caller is about to repair", function()
+		local damage = { why = "a segment is missing" }
+		assert.is_nil(cause {})
+		assert.equal("cannot-restart", cause({}, { damage = damage, full = "/data" }))
+		assert.equal("disk-full", cause({}, { damage = damage, full = "/data", no_inodes = true }, "cannot-restart"))
+		assert.is_nil(cause({}, { damage = damage }, "cannot-restart"))
+	end)
+
+	it("finds an unusable TLS file, but not at a path that only etcd may see", function()
+		local here = scratch.new()
+		finally(function() here:remove() end)
+		local function with_ca(path) return cause { etcd = { tls = { ca = path } } } end
+		assert.equal("certificate-invalid", with_ca(here:write("ca.crt", "no PEM")))
+		assert.equal("certificate-invalid", with_ca(here:path "deleted.crt"))
+		assert.is_nil(with_ca(here:path "container/ca.crt"))
+		assert.is_nil(with_ca "relative.crt")
+	end)
+end)
