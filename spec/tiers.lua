@@ -65,11 +65,11 @@ return {
 	},
 	{
 		name = "incidents",
-		about = "faults of a running node, and the advice for them, on etcd 3.4 to 3.7",
+		about = "faults of a node or a cluster, and the advice for them, on etcd 3.4 to 3.7",
 		needs = { go = ETCD },
 		sources = { "lua/report/", "lua/cli/diagnose/", "lua/supervisor/", "lua/operations/", "lua/etcd/storage/",
-			"lua/reconcile/observe/", "src/gate/repair.c" },
-		specs = { "integration/incidents/" },
+			"lua/reconcile/observe/", "lua/restore/", "lua/history/", "lua/standing/", "src/gate/" },
+		specs = { "integration/incidents/", "integration/restore/first_advice" },
 	},
 	{
 		name = "aws",

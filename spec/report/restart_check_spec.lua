@@ -23,7 +23,7 @@ describe("the restart check", function()
 	it("finds an unusable TLS file, but not at a path that only etcd may see", function()
 		local here = scratch.new()
 		finally(function() here:remove() end)
-		local function with_ca(path) return cause { etcd = { tls = { ca = path } } } end
+		local function with_ca(path) return cause { etcd = { scheme = "https", tls = { ca = path } } } end
 		assert.equal("certificate-invalid", with_ca(here:write("ca.crt", "no PEM")))
 		assert.equal("certificate-invalid", with_ca(here:path "deleted.crt"))
 		assert.is_nil(with_ca(here:path "container/ca.crt"))

@@ -79,7 +79,7 @@ describe("a refused restore", function()
 		assert.matches("%[cannot%-join%]", command(w, "a", 4, "restore", name, "--cluster", "--yes"))
 		change_password "first"
 		assert.not_matches("another password", command(w, "a", 4, "restore", name, "--cluster"))
-		assert.same({ "member" }, fs.list(w:machine "a".data))
+		world.await_same({ "member" }, function() return fs.list(w:machine "a".data) end) -- the supervisor tries a write
 	end)
 
 	world.it("names a node with a full disk, which still stops on an override and cannot veto an emergency", function(w)
