@@ -26,7 +26,7 @@ local function kept(more)
 		["i-c"] = build.etcd("c", "learner", members) }
 	for _, probe in pairs(f.probes) do build.with(probe, { cluster_id = "255", leader = build.id "a" }).version = nil end
 	build.with(f.probes["i-a"], { version = "3.4.23", db_size = 2100000, applied = 100 })
-	f.probes["i-b"].applied, f.probes["i-c"].applied = 10, 70
+	f.probes["i-b"].serving, f.probes["i-b"].applied, f.probes["i-c"].applied = true, 10, 70
 	f.me.running = { member_id = build.id "a" }
 	local node = supervisor.node(f)
 	node.services.coordinator.seat.till = math.huge
@@ -63,8 +63,7 @@ i-c | live | | - | [wait] etcd is a learner that is not yet promoted to a voter
 i-d | dead | | - | [dim] not probed
 ]=]
 
-local MEMBER_DOWN <const> = "Next step: Find out why b (66) is unhealthy: run etcd-bootstrap diagnose on its node. If a node is lost "
-	.. "for good, replace it: terminate its instance, or mark it as dead in a static list, and start a new node.\n"
+local MEMBER_DOWN <const> = "Next step: Find out why b (66) is unhealthy: run etcd-bootstrap diagnose on its node.\n"
 
 describe("the page", function()
 	it("shows the cluster, its members and the machines", function()

@@ -56,20 +56,29 @@ local function blocked_ports(f, probe)
 	end
 	local how = (peer == "dropped" or client == "dropped") and "dropped" or "refused"
 	if how == "refused" and (not probe.cluster_id or f.maintenance) then return nil end
-	return { peer == how and peer_port or client_port, how = how }
+	return { peer == how and peer_port or client_port, how = how,
+		clients_dropped = probe.cluster_id and probe.client_connect_error == "timeout" }
 end
 
-local FIREWALL = "open TCP ports %d and %d between the nodes in the firewall or the security group"
+local FIREWALL = "make sure that TCP ports %d and %d are open between the nodes in the firewall or the security group"
+
+-- The kernel also drops connections once too many wait for etcd to accept them.
+local CLIENTS_DROPPED = "etcd responds on its peer port. Run `etcd-bootstrap status` on NODES to check whether it "
+	.. "accepts new clients. If it does, " .. FIREWALL
 
 -- By how the connections fail, and then by the number of ports. The likelier cause comes first.
 local PORT_ADVICE = {
 	refused = {
-		"etcd responds on its other port. Unless it is just stopping, or listens on another address, " .. FIREWALL,
+		"etcd responds on its other port. Unless it is just stopping, check that it listens on that address and port "
+			.. "(`ss -ltn` on NODES). If it does, " .. FIREWALL,
 		"start the service, with the same instance list, on NODES and wherever else it is stopped. If it is running, check "
 			.. "that it uses TCP ports %d and %d (the policy keys etcd.client_port and etcd.peer_port), and that no firewall "
 			.. "rejects them",
 	},
-	dropped = { FIREWALL, "unless the node is down, " .. FIREWALL },
+	dropped = {
+		"the other port can be reached, so " .. FIREWALL,
+		"the cause is unknown. If the node is up and has the listed address, " .. FIREWALL,
+	},
 }
 
 local function add_group(f, group, add)
@@ -78,7 +87,8 @@ local function add_group(f, group, add)
 	local detail = ("connections to port%s %s of %s %s%s"):format(failed[2] and "s" or "", table.concat(failed, " and "),
 		names, refused and "are refused" or "do not get through",
 		hidden and ", so this node cannot tell whether the cluster has quorum" or "")
-	local step = PORT_ADVICE[failed.how][#failed]:format(table.unpack(group.both)):gsub("NODES", { NODES = names })
+	local text = failed.clients_dropped and CLIENTS_DROPPED or PORT_ADVICE[failed.how][#failed]
+	local step = text:format(table.unpack(group.both)):gsub("NODES", { NODES = names })
 	local problem = add(refused and failed[2] and "port-closed" or "port-filtered", detail, step)
 	if hidden then problem.severity = "critical" end
 	-- One port also fails for a moment when its listener closes, or when this process is starved.

@@ -16,6 +16,16 @@ local function is_local(f, member)
 	return member.id == f.data_dir.member_id or advice.is_here(f, member)
 end
 
+local function responds(status)
+	return advice.state_of_probe(status.probe) == "running"
+end
+
+-- Such a member may be starting or cut off, but it may also be voting.
+local function ignores_clients(status)
+	local probe = status.probe
+	return probe.verdict == "no-quorum" and probe.client_url and not (probe.serving or probe.passed_over)
+end
+
 local function advise_repair(s, down)
 	local f, unresolved, stopped, others = s.facts, {}, {}, {}
 	for _, status in ipairs(down) do
@@ -30,7 +40,8 @@ local function advise_repair(s, down)
 			or "%sfind out why %s is unhealthy: run `etcd-bootstrap diagnose` on its node"
 		table.insert(steps, text:format(start or "", advice.names(others)))
 	end
-	return ("%s. %s"):format(table.concat(steps, ". Also, "), members.REPLACE)
+	local may_be_lost = #tables.filter(down, responds) < #down
+	return table.concat(steps, ". Also, ") .. (may_be_lost and ". " .. members.REPLACE or "")
 end
 
 -- Advises on the voters that are down for no known reason. What the coordinator waits for belongs to the same fault.
@@ -50,7 +61,9 @@ local function voter_advice(s, down)
 end
 
 local function margin(state)
-	return state.healthy ~= clusters.majority(state.voters) and "" or ". One more failure loses quorum"
+	if state.healthy ~= clusters.majority(state.voters) then return "" end
+	local may_vote = tables.any(state.down, ignores_clients) or tables.find(state.down, "health", "unknown")
+	return may_vote and ". One more failure may lose quorum" or ". One more failure loses quorum"
 end
 
 local function name_of(member)
@@ -61,7 +74,9 @@ local function describe_voters(state)
 	local down = {}
 	for i, status in ipairs(state.down) do
 		local name, why = name_of(status.member), status.health == "unknown" and status.probe.why or ""
-		down[i] = why ~= "" and ("%s cannot be probed (%s)"):format(name, why) or ("%s is %s"):format(name, status.health)
+		down[i] = why ~= "" and ("%s cannot be probed (%s)"):format(name, why)
+			or status.member.started and ignores_clients(status) and name .. " responds only on its peer port"
+			or ("%s is %s"):format(name, status.health)
 	end
 	return ("only %d of %d voters %s healthy: %s%s"):format(state.healthy, state.voters,
 		state.healthy == 1 and "is" or "are", advice.names(down), margin(state))
@@ -139,7 +154,8 @@ local function advise_growth(s, idle)
 		return ("wait for %s to join. If that lasts, run `etcd-bootstrap diagnose` on %s"):format(advice.names(idle.running),
 			idle.running[1])
 	end
-	return "start a new node"
+	return s.facts.inventory and "start a new node"
+		or "without an instance list, it is unknown whether a node is about to join; fix the discovery first"
 end
 
 local function advise_promotion(f, learner)
