@@ -86,7 +86,7 @@ end
 function pending.wanted(run, f, before)
 	local made = before and before.config and tables.copy(before.config) or run.state:last()
 	local policy = run.configured or run.policy
-	if run.configured then -- `f.me` is the running etcd's
+	if run.configured_me then -- `f.me` is the running etcd's
 		f = tables.copy(f)
 		f.me = configured_me(run, f.me)
 	end

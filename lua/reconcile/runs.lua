@@ -176,7 +176,7 @@ end
 ---@class Run.Maintaining
 ---@field launch EtcdCommand?  of the running etcd; its settings replace those of the policy in `policy`
 ---@field configured Policy?  the policy without them
----@field configured_me Me?  this node according to `configured`, in the last pass
+---@field configured_me Me?  this node according to the policy, if the last pass's `me` is that of a running etcd
 
 ---Creates a run beside a supervised etcd. It does not serve the roll call, whose port is now etcd's.
 ---@param policy Policy

@@ -9,8 +9,10 @@ local identity = require "facts.identity"
 local lazy = require "util.lazy"
 local database = lazy "etcd.storage.database"
 local launched = lazy "launch.launched"
+local launches = lazy "launch.launches"
 local multihomed = require "reconcile.observe.multihomed"
 local names = require "reconcile.observe.hostnames"
+local states = require "etcd.storage.state"
 
 local me = {}
 
@@ -77,16 +79,26 @@ local function configured(run, inventory, data)
 	return mine or known or unremembered(run, data), why
 end
 
----Returns this node's identity. Beside a supervised etcd, that is the one which etcd was started with.
+-- Returns the identity of the etcd that has the data open, if it was started at another address than `mine` has.
+-- The state is read again, because a command may have begun before that start. Without `exec`, no launch is recorded.
+local function started_elsewhere(run, mine, data)
+	local state = data.locked and run.thorough and states.open(run.state.dir, { readonly = true })
+	local known = state and me.remembered({ state = state, policy = run.policy }, data)
+	if not state or not known or not known.on_interface and known.id ~= mine.id then return nil end -- maybe a copied disk
+	local started = launched.me(mine, launches.read(state).running or state:last() or { env = {} })
+	return started.address == known.address and started.address ~= mine.address and started or nil
+end
+
+---Returns this node's identity. Beside a running etcd, that has the address at which etcd was started.
 ---@param run Run
 ---@param inventory Inventory?
 ---@param data DataDir
 ---@return Me, string?  what is wrong with what the provider says
 function me.of(run, inventory, data)
 	local mine, problem = configured(run, inventory, data)
-	if not run.configured then return mine, problem end
-	run.configured_me = mine
-	return launched.me(mine, run.launch), problem
+	local running = run.configured and launched.me(mine, run.launch) or started_elsewhere(run, mine, data)
+	run.configured_me = running and mine
+	return running or mine, problem
 end
 
 return me

@@ -4,6 +4,8 @@ local build = require "spec.support.build"
 local me = require "spec.support.fresh"("reconcile.observe.local_node",
 	{ ["reconcile.observe.discovery"] = { last = function(run) return run.listed end } })
 local net = require "core.net"
+local scratch = require "spec.support.scratch"
+local states = require "etcd.storage.state"
 
 local POLICY <const> = { etcd = {
 	address = "private_v4", scheme = "http", peer_scheme = "http", client_port = 2379, peer_port = 2380, token = "t", extra = {},
@@ -55,6 +57,25 @@ describe("me.of", function()
 		assert.equal("b", me.of(a_run(known()), list, disk "member").name)
 		assert.equal("b", me.of(a_run(known(), list), nil, disk "member").name)
 		assert.equal("a", me.of(a_run(known()), nil, disk "member").name)
+	end)
+
+	it("has the address of the running etcd's launch, unless that was on another node", function()
+		local here, list = scratch.new(), build.inventory("a", "abc")
+		finally(function() here:remove() end)
+		list.instances[1].addresses = {}
+		local function address(host, data)
+			local state <close> = assert(states.open(here.dir))
+			state:remember("me", known { address = host })
+			state:remember("launch", { argv = { "etcd" }, programs = {}, ca = {}, env = {
+				ETCD_ADVERTISE_CLIENT_URLS = net.join("http", host, 2379),
+				ETCD_INITIAL_ADVERTISE_PEER_URLS = net.join("http", host, 2380),
+			} })
+			assert(state:save())
+			return me.of({ policy = POLICY, state = state, thorough = true }, list, disk("member", data)).address
+		end
+		assert.equal("192.0.2.9", address("192.0.2.9", { locked = true }))
+		assert.is_nil(address("192.0.2.9", { locked = false }))
+		assert.is_nil(address("192.0.2.7", { locked = true }))
 	end)
 
 	it("has the name that the policy gives, where nobody else knows it", function()
