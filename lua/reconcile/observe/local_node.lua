@@ -67,6 +67,14 @@ local function mistaken(run, mine, known)
 		:format(mine.id, mine.address, known.id, known.address)
 end
 
+-- Returns whether the provider lists this node without an address, although it still has the one that the same
+-- setting of etcd.address selected before.
+local function is_omitted(run, mine, known)
+	if mine.address or not known or not known.on_interface or known.id ~= mine.id then return false end
+	local wanted = (run.configured or run.policy).etcd.address
+	return known.wanted == (type(wanted) == "string" and wanted or nil)
+end
+
 -- Who this machine is; an earlier list still says so while the provider is silent.
 local function configured(run, inventory, data)
 	inventory = inventory or discovery.last(run)
@@ -76,6 +84,9 @@ local function configured(run, inventory, data)
 	local known = me.remembered(run, data)
 	local wrong = mine and data.state == "member" and mistaken(run, mine, known)
 	if wrong then return known, wrong end
+	if mine and known and data.state == "member" and is_omitted(run, mine, known) then
+		mine.address, mine.peer_urls, mine.client_urls = known.address, known.peer_urls, known.client_urls
+	end
 	return mine or known or unremembered(run, data), why
 end
 

@@ -78,6 +78,19 @@ describe("me.of", function()
 		assert.is_nil(address("192.0.2.7", { locked = true }))
 	end)
 
+	it("keeps a member's address while the provider lists none, unless the node or the policy has changed", function()
+		local list = build.inventory("a", "abc")
+		list.instances[1].addresses = {}
+		local function address(state, more)
+			return me.of(a_run(build.with(known { wanted = "private_v4" }, more)), list, disk(state)).address
+		end
+		assert.equal("127.0.7.1", address "member")
+		assert.is_nil(address "empty")
+		for key, value in pairs { wanted = "public_v4", id = "i-b", address = "192.0.2.7" } do
+			assert.is_nil(address("member", { [key] = value }), key)
+		end
+	end)
+
 	it("has the name that the policy gives, where nobody else knows it", function()
 		local run = a_run(nil)
 		assert.equal("id-65", me.of(run, nil, disk "member").name)
