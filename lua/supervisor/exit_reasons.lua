@@ -29,9 +29,12 @@ local RULES = {
 	{ class = "port", status = 1, anywhere = true, "address already in use" },
 	{ class = "port", status = 1, anywhere = true, "bind: cannot assign requested address",
 		advice = "This node does not have that IP address, so check the policy keys `etcd.address` and `etcd.listen`" },
+	{ class = "flag", anywhere = true, "conflicting environment variable",
+		advice = "Remove that flag from etcd's command line (the unit's `ExecStart=`, or the policy key `exec`), and any "
+			.. "other for which there is such a variable. Settings belong in the policy" },
 	{ class = "flag", anywhere = true, "flag provided but not defined", "flag needs an argument",
 		"invalid value [^\n]- for flag", "invalid boolean value", "failed to verify flags", "error verifying flags",
-		"conflicting environment variable", "should be at least %d+ times" },
+		"should be at least %d+ times" },
 	{ class = "flag", "unexpected TLS cipher suite", "error parsing CompactionRetention", "panic: unknown level",
 		"panic: unrecognized level" },
 	{ class = "permission", "read%-only file system",
@@ -86,16 +89,22 @@ local NEEDS_OPERATOR = { flag = true, certificate = true, permission = true, ver
 -- A fatal line of zap as JSON, of zap's console format, of capnslog, and of the Go runtime.
 local FATAL = { '"level":"fatal"', '"level":"panic"', "^%S+\tfatal\t", "^%S+\tpanic\t", "^%S+ %S+ C | ", "^panic: ",
 	"^fatal error: " }
+-- An error that need not be fatal. etcd logs some reasons not to start as warnings.
+local ERROR = { '"level":"error"', "^%S+\terror\t", "^%S+ %S+ E | ", "^SIG%u+: ", "failed to verify flags",
+	"failed to start etcd" }
 local LOG_RECORD = { '"level":"', "^%d%d%d%d%-" }
 
 local ADVICE = {
 	removed = "Checking whether this node should rejoin as a new member",
-	["disk-full"] = "Free up space on the volume that holds DATA_DIR",
-	port = "Stop the process that uses that port (`ss -ltnp` shows it)",
-	flag = "Fix that setting in the policy (`exec` or `etcd.extra`) or in the ETCD_* environment variables",
+	["disk-full"] = "Free up space or inodes: `df` and `df -i` show which has run out, for that path or for DATA_DIR. "
+		.. "Do not delete anything in `member`",
+	port = "See with `ss -ltnp` which process uses that port. Stop it if it is not needed, or give etcd another port",
+	flag = "Fix that setting where it is made: in the policy (`exec` or `etcd.extra`), in the unit's `ExecStart=`, or "
+		.. "in the ETCD_* environment variables",
 	certificate = "The policy key `etcd.tls` must name a readable PEM certificate and its matching key",
-	permission = "Make the user that runs etcd the owner of DATA_DIR",
-	version = "Reinstall the etcd version that wrote this node's data",
+	permission = "Check that the path is a directory on a working volume, and that the user that runs etcd is the "
+		.. "owner of DATA_DIR",
+	version = "If etcd's version has changed, reinstall the one that wrote this node's data",
 	data = "This node's data is damaged. If the other members have quorum, run `etcd-bootstrap repair`, or "
 		.. "move `member/` out of DATA_DIR to rejoin",
 	inconsistent = "This does not show which member's data is wrong. Run `etcd-bootstrap repair` to compare the others. "
@@ -140,6 +149,8 @@ local function line_with(text, from)
 	local line = ("\n" .. text:sub(1, from)):match "^.*\n(.*)" .. text:sub(from + 1):match "^[^\n]*"
 	local cause = line:match '"error": ?"(.-[^\\])"' or line:match '"msg":"(.-[^\\])"'
 		or line:match "^%S+\t%l+\t%S+\t([^\t]+)" or line:match "^%S+ %S+ %u | (.+)" or line
+	local variable = line:match '"environment%-variable": ?"([%w_]+)"'
+	if variable then cause = ("%s: %s"):format(cause, variable) end
 	cause = cause:gsub("(error validating peerURLs) %b{}", "%1"):gsub("%s+", " ") -- the member dump hides the cause
 	return #cause > 300 and cause:sub(1, 300) .. "..." or cause
 end
@@ -166,12 +177,25 @@ local function inspect(data_dir, rule, fatal)
 	end
 end
 
+---Returns the last error or fatal message in etcd's output, without the logger's decoration.
+---@param text string
+---@return string?
+function exit_reasons.last_error(text)
+	local last
+	for line in text:gmatch "[^\n]+" do
+		if find_any(line, FATAL) or find_any(line, ERROR) then last = line end
+	end
+	return last and line_with(last, 1)
+end
+
+-- A wrapper, such as a shell or a container runtime, reports its error as plain text.
 local function describe_unrecognised(text, fatal)
-	if find_any(fatal, FATAL) then return ": " .. line_with(fatal, 1) end
 	local at = find_any(text, { "panic: ", "fatal error: " })
-	if at then return ": " .. line_with(text, at) end
-	local line = textfile.last_line(text)
-	return line and (". Its last log line was \"%s\""):format(line_with(line, 1)) or " and wrote no output"
+	local line = find_any(fatal, FATAL) and line_with(fatal, 1) or at and line_with(text, at)
+	if line then return (": %s. The cause is unknown"):format(line) end
+	line = exit_reasons.last_error(text)
+	return ". The cause is unknown; " .. (line and ('its last error was "%s"'):format(line)
+		or fatal ~= "" and ('its output ends with "%s"'):format(line_with(fatal, 1)) or "its last output has no error")
 end
 
 ---Classifies an exit. An etcd that has worked is always restarted: a lasting fault shows again at that start.

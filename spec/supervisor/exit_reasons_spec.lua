@@ -48,7 +48,7 @@ describe("endings", function()
 		it(("status %d, %s: %s, %s"):format(case[1], case[2]:match '"error":"([^"]*)' or case[2]:match "^[^\n]*", case[3], case[4]), function()
 			local read = endings.read({ status = case[1] }, '{"level":"info","msg":"starting"}\n' .. case[2])
 			assert.same({ case[3], case[4] }, { read.class, read.answer })
-			local detail = (case[3] == "crash" or case[3] == "ended") and '%. Its last log line was ".' or ": ."
+			local detail = (case[3] == "crash" or case[3] == "ended") and "%. The cause is unknown; ." or ": ."
 			assert.matches("^etcd exited with status " .. case[1] .. detail, read.why)
 			assert.falsy(read.why:find "\n" or read.why:find "; nil$")
 			assert.truthy((" " .. table.concat(endings.CLASSES, " ") .. " "):find((" %s "):format(read.class), 1, true))
@@ -68,10 +68,17 @@ describe("endings", function()
 		end
 	end)
 
+	it("quotes the last error of an unrecognised exit, and no other log record", function()
+		local info = '{"level":"info","msg":"closed"}\n'
+		local text = '{"level":"error","msg":"first"}\n{"level":"error","msg":"second"}\n' .. info
+		assert.matches('The cause is unknown; its last error was "second"$', endings.read({ status = 1 }, text).why)
+		assert.matches("The cause is unknown; its last output has no error$", endings.read({ status = 1 }, info).why)
+	end)
+
 	it("heeds no words where a signal ended it", function()
 		local read = endings.read({ signal = 9 }, "flag provided but not defined: -x\n")
 		assert.same({ "killed", "again" }, { read.class, read.answer })
-		assert.matches('^etcd exited with signal 9%. Its last log line was "flag provided but not defined: %-x"%. .*OOM killer', read.why)
+		assert.matches('^etcd exited with signal 9%. .*ends with "flag provided but not defined: %-x"%. .*OOM killer', read.why)
 		assert.equal("crash", endings.read({ signal = 11 }, "").class)
 	end)
 
@@ -85,7 +92,7 @@ describe("endings", function()
 			["panic: a\tb\n\ngoroutine 1 [running]:\nmain.main()\n"] = "panic: a b", ["fatal error: x\n\ngoroutine 1 [running]:\n"] = "fatal error: x",
 			["panic: " .. ("x"):rep(400)] = "panic: " .. ("x"):rep(293) .. "...",
 		} do
-			assert.equal("etcd exited with status 2: " .. why, endings.read({ status = 2 }, text).why)
+			assert.equal("etcd exited with status 2: " .. why .. ". The cause is unknown", endings.read({ status = 2 }, text).why)
 		end
 	end)
 
@@ -94,7 +101,7 @@ describe("endings", function()
 	end)
 
 	it("tells the cause, and not the place in the program", function()
-		assert.matches("^etcd exited with status 1: listen tcp 127.0.0.1:2380: bind: address already in use%. Stop the process",
+		assert.matches("^etcd exited with status 1: listen tcp 127.0.0.1:2380: bind: address already in use%. See with",
 			endings.read({ status = 1 }, CASES[5][2]).why)
 	end)
 
@@ -126,8 +133,8 @@ describe("endings", function()
 
 	it("quotes the right line of a log that has a line of a megabyte before it", function()
 		local long = ("x"):rep(1 << 20) .. "\n"
-		assert.matches('line was "bye"$', endings.read({ status = 0 }, long .. "bye\n\n").why)
-		assert.matches("status 2: a panic: here$", endings.read({ status = 2 }, long .. "a panic: here\nbye\n").why)
+		assert.matches('ends with "bye"$', endings.read({ status = 0 }, long .. "bye\n\n").why)
+		assert.matches("status 2: a panic: here%. The cause", endings.read({ status = 2 }, long .. "a panic: here\nbye\n").why)
 	end)
 
 	it("omits the member dump that precedes the cause", function()

@@ -218,7 +218,7 @@ describe("supervise", function()
 		assert.same({ 2, { crash = 1 } }, { m.started, m.kept.services.etcd.exits })
 		local events = {}
 		for i, one in ipairs(m.kept.services.history.events) do events[i] = one.text end
-		assert.same({ "etcd started", "etcd exited with status 2: panic: something", "etcd started" }, events)
+		assert.same({ "etcd started", "etcd exited with status 2: panic: something. The cause is unknown", "etcd started" }, events)
 		m.options.signal "TERM"
 		ends(m, 0, "boot start run pause boot start run stop")
 	end)

@@ -79,7 +79,8 @@ function order_advice.of(run, f, seen)
 			:format(cancel, order.command)
 	end
 	step, command = create_again(run, f, found, order, successor or { backups = {} })
-	return ("The new cluster is lost, with any write to it that no backup has. %s%s"):format(step,
+	return ("No reachable node can bring the new cluster back. If it is lost, so is any write to it that no backup has. "
+		.. "%s%s"):format(step,
 		successor and "" or (". %s instead, but only if no client has used the new one"):format(cancel)), command
 end
 

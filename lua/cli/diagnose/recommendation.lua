@@ -118,8 +118,9 @@ local function best_form(run, f, d)
 	if data.state == "unknown" then
 		return { kind = "recovery", refusal = "this node may have the newest data, so make it readable first: " .. data.why }
 	end
-	local usable = data.state == "member" and data.cluster_id == id and not (data.blank or d.damaged)
-		and not survivors.is_corrupt(run, f)
+	local intact = data.state == "member" and data.cluster_id == id and not (data.blank or d.damaged)
+	d.corrupt = intact and survivors.is_corrupt(run, f) or nil
+	local usable = intact and not d.corrupt
 	local successor = running_successor(f, id)
 	local result = successor and precheck.recovery(run, f, successor.id) or precheck.recovery(run, f, id, usable)
 	if result then return repeat_rollback(run, f, result) or result end

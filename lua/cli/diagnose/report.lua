@@ -123,7 +123,8 @@ local function recommend_restore(lines, d)
 		or not d.survivors[1] and "No reachable node has data to recover from"
 		or d.damaged and not d.survivors[2] and "This node's data is damaged, and no other survivor is reachable"
 		or d.backup and ("Backup %s has better data than any reachable survivor"):format(d.backup.name)
-		or "A CORRUPT alarm names the only reachable survivor"
+		or d.corrupt and "A CORRUPT alarm names the only reachable survivor"
+		or "No reachable survivor has usable data"
 	local each_node = "stop the service on all nodes, run the command below on each, and start the service again"
 	table.insert(lines, ("\n%s. If the other members have lost their data for good, %s"):format(reason,
 		d.cluster_command and "run the command below on this node. Without --yes, it only shows what would be lost"

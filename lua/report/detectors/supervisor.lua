@@ -54,7 +54,7 @@ function supervisor.detect(s, add)
 	local message = status.state_dir_error
 	if message then
 		add("state-dir-unusable", "the state directory is unusable, so this node cannot remove members: " .. message,
-			"make it writable for the service's user").because = attribution.of_file_error(s.host, message)
+			"fix that error, so that the service can write there").because = attribution.of_file_error(s.host, message)
 	end
 end
 

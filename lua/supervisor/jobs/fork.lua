@@ -66,8 +66,8 @@ local function stored_fork(store, history, id)
 	return {
 		text = ("%s. Automatic restore and `restore latest` are refused meanwhile%s"):format(selection.fork(store, heads),
 			compared and ". By those backups, " .. compared.text or ""),
-		advice = "list both sides with `etcd-bootstrap backup --list`. Stop the cluster that the clients do not use, and "
-			.. "move its newer backups out of the store",
+		advice = "list both sides with `etcd-bootstrap backup --list`. Stop the cluster that the clients do not use, if it "
+			.. "still runs, and move its newer backups out of the store. Keep them: they may have writes that the other lacks",
 	}
 end
 
@@ -167,7 +167,7 @@ function fork:report(f)
 		text, advice = own.problem, own.advice
 	elseif not forked and self:polls() and self.error then
 		text = "cannot tell a restoring node that this cluster is alive: " .. self.error
-		advice = "make the backup store writable for this node"
+		advice = "fix that error, so that this node can write to the backup store"
 	end
 	return {
 		condition = text and "failed" or "ok", critical = forked, error = text, advice = advice,

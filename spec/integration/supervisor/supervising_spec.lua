@@ -38,7 +38,7 @@ describe("supervise", function()
 	world.it("K1 tells a port that is taken, and starts when it is free", function(w)
 		w:list { "a" }
 		-- The first shows before etcd is started, the second when it ends.
-		for _, case in ipairs { { "2380", "port 2380: Address already in use. Retrying in" }, { "2379", "Stop the process that uses that port" } } do
+		for _, case in ipairs { { "2380", "port 2380: Address already in use. Retrying in" }, { "2379", "which process uses that port" } } do
 			local other = w:fault("a", "blackhole", w:address "a", case[1])
 			kept.keep(w, "a")
 			w.machines.a.run:says(case[2])
