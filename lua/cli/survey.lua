@@ -14,6 +14,7 @@ local supervisor = require "cli.diagnose.supervisor"
 local task = require "core.task"
 local lazy = require "util.lazy"
 local auto_restore = lazy "restore.auto.extension"
+local unit = lazy "cli.diagnose.unit"
 
 local REGISTRAR_TIMEOUT = 5 -- seconds
 
@@ -34,8 +35,9 @@ end
 local function inspect_host(run, f, unreadable)
 	f.supervisor, unreadable = supervisor.read(run), blame_credentials(f, unreadable)
 	if not unreadable then operation_lock.observe(run, f) end
+	local down = not (f.me.running or f.data_dir.locked or (f.supervisor or {}).running)
 	f.host = host.inspect { policy = run.policy, facts = f, state = run.state, supervisor = f.supervisor,
-		unreadable = unreadable }
+		unreadable = unreadable, unit = down and unit.failed(run.policy) or nil }
 end
 
 ---@param policy Policy

@@ -5,7 +5,6 @@ local clusters = require "facts.clusters"
 local facts = require "sdk.facts"
 local liveness = require "facts.liveness"
 local plan = require "sdk.plan"
-local shell = require "util.shell"
 local tables = require "util.tables"
 
 ---What a node's probe and its provider show.
@@ -45,17 +44,13 @@ end
 ---@param s Evidence
 ---@return string
 function advice.start_here(s)
-	local f, host = assert(s.facts), s.host
+	local f = assert(s.facts)
 	if (s.supervisor or {}).running or advice.state_of_probe(clusters.probe_at(f, f.me.peer_urls[1])) == "empty" then
 		return "wait for the service, which is running on this node. If that lasts, read its log"
 	end
 	local text = "start the service (etcd-bootstrap run or supervise). If it has been started, read its log and etcd's to "
-		.. "see why etcd is not running"
-	text = table.concat({ text, advice.hidden_data(f) }, ". ")
-	if not host.root_only then return text end
-	return ("%s. Only root can write to %s: if etcd runs as user etcd, as in the packaged units, run "
-		.. "`chown -R etcd: %s`, and likewise for any other user but root")
-		:format(text, table.concat(host.root_only, ", "), shell.paths(host.root_only))
+		.. "see why etcd is not running: the cause is unknown here"
+	return table.concat({ text, advice.hidden_data(f) }, ". ")
 end
 
 ---@param probe Probe?

@@ -23,7 +23,7 @@ local tls_files = require "report.tls_files"
 ---@field no_inodes boolean?  that disk has space, but lacks inodes
 ---@field damage LiveDamage?
 ---@field tls TlsFiles?
----@field root_only string[]?  the paths that only root can use, if the service's user is not known
+---@field unit FailedUnit?
 ---@field unreadable string?  the credentials that this command cannot read, if that hides the cluster from it
 ---@field errors string[]?  what the inspections have raised
 
@@ -36,6 +36,7 @@ local tls_files = require "report.tls_files"
 ---@field tls TlsFiles?  of the service, which watches these files anyway
 ---@field state State?  of a command
 ---@field supervisor SupervisorStatus?  of a command
+---@field unit FailedUnit?  of a command
 ---@field unreadable string?  of a command; see Host
 
 local host = {}
@@ -84,7 +85,7 @@ local function inspect_permissions(found, by)
 	elseif by.errors then
 		found.denied = permissions.explain(by.policy, by.errors)
 	elseif not by.facts.me.running then
-		found.denied, found.root_only = permissions.predict(by.policy)
+		found.denied = permissions.predict(by.policy, by.unit and by.unit.uid)
 	end
 	if found.tls and (by.errors or tables.any(by.facts.probes, tls.failure)) then
 		found.denied = permissions.with_tls(found.denied, by.policy, found.tls, by.errors and "service" or "command")
@@ -101,7 +102,7 @@ local INSPECTIONS = {
 ---@param by Inspector
 ---@return Host
 function host.inspect(by)
-	local found, errors = { unreadable = by.unreadable }, {}
+	local found, errors = { unreadable = by.unreadable, unit = by.unit }, {}
 	for _, inspection in ipairs(by.unreadable and {} or INSPECTIONS) do
 		local ok, message = pcall(inspection, found, by)
 		if not ok then table.insert(errors, tostring(message)) end

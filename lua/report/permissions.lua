@@ -31,7 +31,6 @@ local permissions = {}
 
 local READ, WRITE, SEARCH = 4, 2, 1
 local DATA_PATHS = { "/member", "/member/wal", "/member/snap", "/member/snap/db" }
-local ANY_USER = -1 -- owns nothing
 local MOUNT_TIMEOUT = 2 -- seconds
 
 local function user_name(uid)
@@ -187,9 +186,11 @@ end
 
 ---(waits) Returns what would be denied to a service that is not running.
 ---@param policy Policy
----@return Denial[], string[]? root_only
-function permissions.predict(policy)
-	local uid, assumed = service_user(policy)
+---@param uid integer?  of the service, if it is known
+---@return Denial[]
+function permissions.predict(policy, uid)
+	local assumed
+	if not uid then uid, assumed = service_user(policy) end
 	local list, backups = local_denials(policy, uid), uid ~= 0 and backup_directory(policy)
 	local found = backups and task.within(MOUNT_TIMEOUT, fork.call, backups, function()
 		local one = store_denial(policy, backups, uid)
@@ -202,10 +203,7 @@ function permissions.predict(policy)
 		table.insert(list, { path = path, wanted = path, not_file = true, owner = user_name(lock.uid) })
 	end
 	for _, one in ipairs(list) do one.assumed = assumed end
-	local root_only = tables.filter(uid == 0 and ownership.directories(policy) or {}, function(directory)
-		return (denial(directory, ANY_USER, DATA_PATHS) or {}).directory ~= nil
-	end)
-	return list, root_only[1] and root_only
+	return list
 end
 
 ---Returns `denied` and the TLS files that the service may not read. Root can tell that only from their modes.

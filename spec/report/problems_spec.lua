@@ -228,9 +228,9 @@ describe("the list of problems", function()
 			text_of(build.with(conclude.facts(f), { desired = 3 }), {}))
 	end)
 
-	it("names the directories that only root can use", function()
-		local text = text_of(facts(), { plan = START, host = { root_only = { "/data", "/state" } } })
-		assert.matches("Only root can write to /data, /state", text, 1, true)
+	it("says that the cause of a unit's failure is unknown, and where its log is", function()
+		local text = text_of(facts(), { plan = START, host = { unit = { name = "kv.service", error = "odd" } } })
+		assert.matches('The cause is unknown; .*"odd".*`journalctl %-u kv.service`', text)
 	end)
 
 	it("names etcd.listen behind NAT, and does not blame the other nodes", function()

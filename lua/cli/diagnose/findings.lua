@@ -69,7 +69,7 @@ end
 -- Returns whether this node's data would start, and every node exists but shows no sign of a running service.
 local function is_stopped_everywhere(f, d)
 	return d.lost and d.turn.action == "start" and not d.damaged and not f.data_dir.locked
-		and not (d.supervisor or {}).running
+		and not (d.supervisor or {}).running and not (f.host or {}).unit
 		and not tables.any(f.probes, function(probe) return probe.verdict ~= "refused" end)
 		and not tables.find(f.inventory and f.inventory.instances, "state", "dead")
 end

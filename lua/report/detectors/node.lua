@@ -2,9 +2,11 @@
 -- SPDX-License-Identifier: MIT
 local advice = require "report.advice"
 local attribution = require "report.attribution"
+local causes = require "report.causes"
 local clusters = require "facts.clusters"
 local health = require "report.health"
 local plan = require "sdk.plan"
+local shell = require "util.shell"
 local tables = require "util.tables"
 
 local node = {}
@@ -165,11 +167,29 @@ local function current_status(s)
 	return status
 end
 
+local function add_failed_unit(s, unit, add)
+	local detail = unit.exit and ("the unit %s has failed: %s"):format(unit.name, unit.exit.reason)
+		or ("etcd is not running, and the unit %s has failed. The cause is unknown%s"):format(unit.name,
+			unit.error and ("; etcd's last error, possibly of an earlier start, was \"%s\""):format(unit.error) or "")
+	local step = ("The log is in `journalctl -u %s`. Once the fault is fixed, run `systemctl daemon-reload` and restart "
+		.. "the service"):format(shell.word(unit.name))
+	local problem = add("etcd-down", detail, table.concat({ step, advice.hidden_data(s.facts) }, ". "))
+	problem.because = unit.exit and attribution.of_exit(s.host, unit.exit)
+end
+
+-- Returns whether a listed problem, or the plan, is a reason for `run` to fail or wait before etcd starts.
+local function is_held_up(s)
+	return s.turn and (s.turn.refusal or s.turn.plan.action == "wait" or s.turn.plan.action == "fail")
+		or tables.any(s.found, function(problem) return causes.of(problem).external and problem.severity == "critical" end)
+end
+
 local function of_command(s, f, add)
 	local status = current_status(s)
 	local blocker = not f.me.running and node.blocker(status)
 	if blocker then add_blocked(s, status, blocker, add, "etcd-down") end
 	if s.host.unreadable then return end
+	local unit = not blocker and s.host.unit
+	if unit and (unit.exit or not is_held_up(s)) then add_failed_unit(s, unit, add) end
 	if node.is_hung(f, s.supervisor) then
 		add_hung(f, s.supervisor, add)
 	elseif s.turn then

@@ -1,0 +1,91 @@
+-- Asks systemd why the unit of this node's etcd has failed. Without a supervisor, nothing else sees etcd exit.
+-- SPDX-License-Identifier: MIT
+local definitions = require "cli.definitions"
+local exit_reasons = require "supervisor.exit_reasons"
+local fs = require "core.fs"
+local plan = require "report.plan"
+local proc = require "core.proc"
+local tables = require "util.tables"
+
+---@class FailedUnit
+---@field name string
+---@field uid integer?  as which it runs etcd, if that is known
+---@field exit {class: string, reason: string}?  of etcd, if the journal has its output
+---@field error string?  otherwise etcd's last error, which may be from an earlier start
+
+local unit = {}
+
+local TIMEOUT = 3 -- seconds
+local START_TIME = 60e6 -- microseconds; an etcd that ran for longer has accepted its settings and its data
+local EXITED = "1" -- CLD_EXITED in ExecMainCode; the higher codes stand for signals
+local PROPERTIES = "Id,User,Result,NRestarts,SubState,InvocationID,FragmentPath,EnvironmentFiles,ExecStartPre,"
+	.. "ExecStart,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic,ExecMainExitTimestampMonotonic,"
+	.. "InactiveExitTimestampMonotonic"
+
+local function output(...)
+	local result = proc.run { timeout = TIMEOUT, ... }
+	return result and result.status == 0 and result.stdout or ""
+end
+
+local function number(text)
+	return math.tointeger(tonumber(text)) or 0
+end
+
+-- Returns whether a unit is or reads one of the policy's outputs, or runs that policy.
+local function belongs_to(policy, properties) -- external text: systemctl
+	local function names(path) return properties:find("[= ]" .. path:gsub("%p", "%%%0") .. "%s") end
+	if tables.any(policy.output, function(one) return one.path:find "^/" and names(one.path) end) then return true end
+	if not (properties:find "bootstrap run " or properties:find "bootstrap supervise ") then return false end
+	local path = policy.path and fs.realpath(policy.path)
+	if path and (names(path) or names(policy.path)) then return true end
+	return (not path or path == definitions.DEFAULT_POLICY) and not properties:find "%.lua%s"
+end
+
+-- Returns the properties of the policy's unit that was started last.
+local function find(policy)
+	local found, latest = nil, 0
+	for block in (output("systemctl", "show", "--all", "--property", PROPERTIES, "*.service") .. "\n"):gmatch "(.-\n)\n" do
+		local one = {}
+		for key, value in block:gmatch "(%w+)=([^\n]*)" do one[key] = value end
+		local started = number(one.InactiveExitTimestampMonotonic)
+		if one.Id and started > latest and belongs_to(policy, block) then found, latest = one, started end
+	end
+	return found
+end
+
+-- Returns the last lines that match, without those that begin with this program's name.
+local function etcd_output(match)
+	local text = output("journalctl", "--quiet", "--boot", "--all", "--lines=300", "--output=cat", match)
+	return (("\n" .. text):gsub("\netcd%-bootstrap: [^\n]*", ""))
+end
+
+local function read_exit(policy, found)
+	local status = number(found.ExecMainStatus)
+	local text = status ~= 0 and found.InvocationID and etcd_output("_SYSTEMD_INVOCATION_ID=" .. found.InvocationID)
+	local supervised = (found.ExecStart or ""):find "bootstrap supervise " -- external text: systemctl
+	if supervised or not text or not text:find "%S" then return nil end
+	local uptime = number(found.ExecMainExitTimestampMonotonic) - number(found.ExecMainStartTimestampMonotonic)
+	local exit = exit_reasons.read({ [found.ExecMainCode == EXITED and "status" or "signal"] = status }, text,
+		uptime > START_TIME, policy.etcd.data_dir)
+	return { class = exit.class, reason = plan.clean(exit.class == "removed" and exit.cause or exit.why) }
+end
+
+-- A unit of root may still start etcd as another user, for example in a container.
+local function uid_of(found, exit)
+	if (found.User or "") == "" then return exit and exit.class ~= "permission" and 0 or nil end
+	return math.tointeger(tonumber(found.User) or tonumber(output("id", "-u", "--", found.User)))
+end
+
+---(waits) Returns the policy's unit if its last start has failed, or nil if systemd shows no such unit.
+---@param policy Policy
+---@return FailedUnit?
+function unit.failed(policy)
+	local found = fs.stat "/run/systemd/system" and find(policy)
+	local retrying = found and found.SubState == "start-pre" and number(found.NRestarts) > 0
+	if not found or found.Result == "success" and not retrying then return nil end
+	local exit = not retrying and read_exit(policy, found) or nil
+	local line = not exit and exit_reasons.last_error(etcd_output("_SYSTEMD_UNIT=" .. found.Id))
+	return { name = found.Id, uid = uid_of(found, exit), exit = exit, error = line and plan.clean(line) or nil }
+end
+
+return unit
