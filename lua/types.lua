@@ -418,7 +418,7 @@ function Permit:take(action) end
 ---@field client_url string?
 ---@field member_id Id?
 ---@field mine boolean         this machine
----@field revision integer?    what its etcd says on its client port, as the next two; nil: it is silent there
+---@field revision integer?    as its etcd reports it; the next two come only from its client port
 ---@field applied integer?
 ---@field term integer?
 ---@field why string?          why it is silent

@@ -153,11 +153,11 @@ describe("diagnosing", function()
 			return seen.survivors[1] and seen.survivors[1].client_url ~= json.null
 		end, 30, "a is seen", 0.5)
 		assert.equal(3, code)
-		assert.equal(json.null, seen.survivors[1].revision)
+		assert.equal(2, seen.survivors[1].revision)
 		assert.is_true(seen.survivors[1].log.index >= 4)
 		assert.same(seen.survivors[1].log, seen.data_dir.log)
 		local _, text = diagnose(w, "b")
-		assert.matches("a: status unavailable: .*run the command below on a%.", text)
+		assert.matches("a: revision 2, .*run the command below on a%.", text)
 		w:stop "a"
 		follow(w, "a", seen.restore.snapshot, tools)
 		restore_all(w, seen, tools)
