@@ -122,7 +122,8 @@ local function sought_elsewhere(f, probe)
 	return (". Its peers cannot connect, because its registered peer URL is %s, but it now uses %s"):format(
 		table.concat(member.peer_urls, ","), table.concat(f.me.peer_urls, ",")),
 		"if most peer URLs changed at once, restart all nodes with their old URLs, then move to the new URLs one node at "
-			.. "a time. If the old addresses are gone, run `etcd-bootstrap recover` instead"
+			.. "a time. If the old addresses are gone, run `etcd-bootstrap recover` instead, only on the node with the "
+			.. "newest data"
 end
 
 -- The other members work, and this machine's etcd runs without them: they cannot reach each other, or its log, a copy
@@ -130,8 +131,9 @@ end
 local function apart(f, probe)
 	return plan.wait(("local etcd is running but has not yet connected to cluster %s, which has quorum"):format(
 		plan.hex(probe.cluster_id)), {
-			advice = ("check etcd's log for peer connection errors, and that no firewall blocks the peer port. If this disk was "
-				.. "restored from a volume snapshot%s (and only then), stop the service, move %s/member away and start the service")
+			advice = ("the cause is unknown: check etcd's log for peer connection errors, and that no firewall blocks the "
+				.. "peer port. If this disk was restored from a volume snapshot%s (and only then), stop the service, move "
+				.. "%s/member away and start the service")
 				:format(f.data_dir.state == "hidden" and ", or its member was removed" or "", f.data_dir.path or "DATA_DIR") })
 end
 

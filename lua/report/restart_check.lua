@@ -18,9 +18,9 @@ end
 
 -- Those of the running launch do not matter: the restart may be what replaces them.
 local function next_tls_files(policy, state, f)
-	local me = tables.copy(f.me)
-	me.running = nil
-	local files = tls_files.inspect(policy, state, { me = me, data_dir = {} }, task.time())
+	local stopped = { me = tables.copy(f.me), data_dir = {} }
+	stopped.me.running = nil
+	local files = tls_files.inspect(policy, state, stopped, task.time())
 	files.findings = tables.filter(files.findings, is_visible)
 	return files
 end
