@@ -67,7 +67,7 @@ local RULES = {
 	-- The WAL and the snapshots
 	{ class = "data", "walp?b?: crc mismatch", "max entry size limit exceeded", "cannot use none as id",
 		"wal: file not found", "proto: Record: ", "tocommit%(%d+%) is out of range", "snapshot file doesn't exist",
-		"^panic: failed to recover v3 backend from snapshot" },
+		"^panic: failed to recover v3 backend from snapshot", "wal: slice bounds out of range" },
 	{ class = "data", status = 1, "illegal wireType", "wrong wireType", "invalid wire%-format data" },
 	-- The database
 	{ class = "data", "open database.*invalid database", "open database.*checksum error",

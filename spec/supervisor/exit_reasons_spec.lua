@@ -38,6 +38,7 @@ local CASES = {
 	{ 1, fatal "detected disallowed custom content in v2store for stage --v2-deprecation=write-only", "version", "person" },
 	{ 1, fatal "error validating peerURLs {ClusterID:1}: member count is unequal", "members", "again" },
 	{ 1, fatal "8e9e05c52164694d found data inconsistency with peers", "inconsistent", "again" },
+	{ 1, fatal "wal: slice bounds out of range, snapshot[Index: 0, Term: 0]", "data", "person" },
 	{ 2, "SIGQUIT: quit\nPC=0x4\n", "crash", "again" },
 	{ 3, "", "crash", "again" },
 	{ 0, "", "ended", "again" },

@@ -9,11 +9,13 @@ local fs = require "core.fs"
 local task = require "core.task"
 local database = require "etcd.storage.database"
 local etcd_version = require "etcd.version"
+local tables = require "util.tables"
 local wal = require "etcd.storage.wal"
 
 local missing_files = {}
 
 local SEGMENT_SIZE = 64000000 -- bytes that etcd preallocates; it begins the next segment once it has written more
+local ENTRY = 2 -- the type of a WAL record
 local ATTEMPTS = 3
 local REREAD_AFTER = 60 -- seconds
 
@@ -56,21 +58,33 @@ local function read_segment(place, name)
 	return segment, last and wal.snapshot_index(last)
 end
 
--- etcd 3.7 starts from the WAL's last snapshot record, even if that snapshot's file is gone.
-local function may_start_from_record(place, segments)
+-- Returns the index of the WAL's last snapshot record: 0 if it has none, and nil if that cannot be read. etcd 3.7 starts
+-- from there, even if that snapshot's file is gone.
+local function recorded_snapshot(place, segments)
 	for i = #segments, 1, -1 do
 		local segment, snapshot = read_segment(place, segments[i])
-		if not segment or snapshot then return not snapshot or wal.segment_of(segments, snapshot) ~= nil end
+		if not segment or snapshot then return snapshot end
 	end
-	return false
+	return 0
+end
+
+-- Returns whether the member joined by a snapshot from the leader, so that its first segment lacks the first entries.
+-- Those would add the initial members; core.records gives any later entry or snapshot as an entry without data.
+local function joined_by_snapshot(place, name)
+	local first = tables.find(core.records(place.wal .. "/" .. name), "type", ENTRY)
+	return first and first.data == "" and (select(2, read_segment(place, name)) or 0) > 0
 end
 
 local function missing_start(place, files, version)
-	if wal.segment_of(files.segments, files.snapshot) then return nil end
-	local needs_file = version and not etcd_version.at_least(version, "3.7.0")
-	if not needs_file and may_start_from_record(place, files.segments) then return nil end
+	local segments, needs_file = files.segments, version and not etcd_version.at_least(version, "3.7.0")
+	if wal.segment_of(segments, files.snapshot) then
+		if not needs_file or files.snapshot > 0 or not joined_by_snapshot(place, segments[1]) then return nil end
+	elseif not needs_file then
+		local recorded = recorded_snapshot(place, segments)
+		if not recorded or wal.segment_of(segments, recorded) then return nil end
+	end
 	return ("the WAL in %s begins with %s, and no snapshot in %s covers the entries before it")
-		:format(place.wal, files.segments[1], place.snap)
+		:format(place.wal, segments[1], place.snap)
 end
 
 -- Since 3.4.8, etcd also reads the segments before its snapshot, and their checksums form a chain.
@@ -94,8 +108,10 @@ local function missing_end(place, files)
 end
 
 -- Before the first snapshot, etcd rebuilds the database from the WAL.
-local function missing_database(place, files)
-	if files.database or files.snapshot == 0 then return nil end
+local function missing_database(place, files, version)
+	if files.database then return nil end
+	local by_record = files.snapshot == 0 and version and etcd_version.at_least(version, "3.7.0")
+	if (by_record and recorded_snapshot(place, files.segments) or files.snapshot) == 0 then return nil end
 	return ("the database %s does not exist"):format(place.database), true
 end
 
@@ -103,7 +119,7 @@ local function examine(place, files, version)
 	local message = missing_start(place, files, version) or missing_middle(place, files, version)
 		or missing_end(place, files)
 	if message then return message end
-	return missing_database(place, files)
+	return missing_database(place, files, version)
 end
 
 local last = {} -- the previous result, because confirming a finding can take reading a segment

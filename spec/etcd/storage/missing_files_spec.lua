@@ -15,7 +15,8 @@ describe("missing_files", function()
 		place = datadir.at(here:path "data")
 		assert(fs.mkdir(place.wal) and fs.mkdir(place.snap))
 		local log = wal_log.create(place.wal)
-		for index = 1, 39 do
+		log:append(wal_log.entry(1, 1, "adds the first member", 1))
+		for index = 2, 39 do
 			if index % 10 == 0 then log:cut(index) end
 			log:append(wal_log.entry(1, index), wal_log.commit(index), index == 25 and wal_log.snapshot(1, 25) or nil)
 		end
@@ -37,6 +38,7 @@ describe("missing_files", function()
 		{ 1, 2, version = "3.6.1" },
 		{ "snapshot", version = "3.6.1" },
 		{ "snapshot", "database", version = "3.6.1" },
+		{ "snapshot", "database", version = "3.7.0", finds = "db does not exist" },
 		{ 1, "snapshot", version = "3.6.1", finds = "no snapshot" },
 		{ 1, "snapshot", version = "3.7.0" },
 		{ 1, "snapshot" },
@@ -52,6 +54,15 @@ describe("missing_files", function()
 			assert.matches(case.finds or "^nothing$", find(case.version) or "nothing")
 		end)
 	end
+
+	it("needs the snapshot file of a member that joined by that snapshot, before etcd 3.7", function()
+		for _, path in ipairs(paths) do assert(os.remove(path)) end
+		wal_log.create(place.wal):append(wal_log.snapshot(1, 25), wal_log.entry(1, 26), wal_log.commit(26))
+		assert.is_nil(find "3.6.1")
+		assert(os.remove(paths.snapshot))
+		assert.matches("no snapshot", (find "3.6.1"))
+		assert.is_nil(find "3.7.0")
+	end)
 
 	it("counts an emptied segment as missing", function()
 		assert(io.open(paths[3], "w")):close()
