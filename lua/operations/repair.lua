@@ -18,12 +18,14 @@ local backoff = require "util.backoff"
 local clusters = require "facts.clusters"
 local comparison = require "reconcile.observe.comparison"
 local disruption = require "operations.disruption"
+local etcd_version = require "etcd.version"
 local gateway = require "etcd.gateway"
 local installer = require "etcd.storage.installer"
 local live_damage = require "report.live_damage"
 local maintenance = require "config.maintenance"
 local missing_files = require "etcd.storage.missing_files"
 local observe = require "reconcile.observe.observe"
+local pending = require "launch.pending"
 local plan = require "sdk.plan"
 local reprobe = require "reconcile.observe.reprobe"
 local restart_check = require "report.restart_check"
@@ -81,8 +83,9 @@ end
 -- etcd would start without its last WAL segment, and vote as if it had never had those entries.
 local function damage_of(run, f)
 	local data = f.data_dir
-	if data.state == "damaged" then return not data.misconfigured and data.why end
+	if data.misconfigured then return nil end
 	if f.me.running then return (live_damage.find(run.place, f) or {}).why end
+	if data.state == "damaged" then return data.why end
 	if data.state ~= "member" or data.locked then return nil end
 	local why, database_only = missing_files.find(run.place)
 	return not database_only and why
@@ -196,11 +199,24 @@ local function doubt_about_others(run, f)
 	end
 end
 
+-- The new member starts from today's policy, so it would apply a change that a rollout refuses.
+local function unfit_change(run, f)
+	local changes, running = pending.of(run, f) or {}, (clusters.probe_at(f, f.me.peer_urls[1]) or {}).version
+	if changes.identity or changes.http_port then
+		return "the member's name, URLs or HTTP port have changed since etcd started; undo that until it is repaired"
+	end
+	if not changes.program or (run.configured or run.policy).upgrade then return nil end
+	local installed = etcd_version.ask(run):join()
+	if etcd_version.minor(installed) == etcd_version.minor(running) then return nil end
+	return ("etcd %s is running, but the installed version is %s; reinstall the running one until the member is repaired")
+		:format(running, installed or "unknown")
+end
+
 -- Returns why no new member could take the place of the running one. Any of the others may have to send it a snapshot,
 -- which some versions cannot do once their database file is deleted.
 local function obstacle_to_rejoin(run, f)
 	local own = own_id(f)
-	local obstacle = disruption.obstacle(run, f, "a repair", own)
+	local obstacle = disruption.obstacle(run, f, "a repair", own) or unfit_change(run, f)
 		or restart_check.obstacle(run.configured or run.policy, run.state, f, "cannot-restart")
 	if obstacle then return obstacle end
 	for _, member in ipairs(f.cluster.members) do

@@ -11,12 +11,14 @@ describe("the review of a repair", function()
 			["reconcile.observe.comparison"] = { may_be_copied = function() return model.copied end },
 			["operations.disruption"] = { obstacle = function() return model.partition end },
 			["report.restart_check"] = { obstacle = function() return model.host end },
+			["launch.pending"] = { of = function() return model.changes end },
 			["etcd.snapshot"] = { open = function() return nil, model.snapshot end },
 		})
 		local f = fragmented "b"
 		for _, probe in pairs(f.probes) do probe.version = "3.6.16" end
 		f.me.etcd_version = model.version
-		return repair.review(supervisor.services().run, f, { manual = true, reason = "go ahead", [kind] = true }).reason
+		local run = supervisor.services { etcd = { version = model.version } }.run
+		return repair.review(run, f, { manual = true, reason = "go ahead", [kind] = true }).reason
 	end
 
 	it("keeps an etcd running that could not restart, if no new member could replace it", function()
@@ -25,6 +27,12 @@ describe("the review of a repair", function()
 			assert.equal(fault, review("irreversible", { [fault] = fault }))
 			assert.equal("go ahead", review("stopped", { [fault] = fault }))
 		end
+	end)
+
+	it("applies no change that a rollout would refuse", function()
+		assert.equal("go ahead", review("irreversible", { changes = { program = true }, version = "3.6.17" }))
+		assert.matches("installed version is 3.7.0", review("irreversible", { changes = { program = true }, version = "3.7.0" }))
+		assert.matches("undo that", review("irreversible", { changes = { identity = true } }))
 	end)
 
 	it("does not blame a failed corruption check on this member beside copies or another version", function()

@@ -88,9 +88,10 @@ static bool has_source(const struct view *v, struct why *why)
 		    "a repair needs %zu healthy voters besides this node, and cluster %" PRIx64
 		    " has %zu; %s",
 		    seen_majority(voters), v->u, count_peers(v, v->roster, NULL),
-		    voters < 3 ? "with fewer than three voters, run `etcd-bootstrap recover` "
-				 "on a good member or restore a backup instead"
-			       : "run `etcd-bootstrap status` to see the other members");
+		    voters < 3 && !(v->has_desired && v->desired >= 3 && v->me.running)
+			? "with fewer than three voters, run `etcd-bootstrap recover` "
+			  "on a good member or restore a backup instead"
+			: "run `etcd-bootstrap status` to see the other members");
 	return true;
 }
 

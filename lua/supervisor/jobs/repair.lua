@@ -176,6 +176,7 @@ function repair:prepare(f)
 		return nil
 	end
 	if operation and self.moved then operation = operation:finish(false, "the new copy of the data is damaged too") end
+	if request.cause == "damaged" then self.services.rolling:finish(false, request.reason) end -- it would hold the lock
 	local run <close> = thorough_run(self.services)
 	if not operation then operation, request = self:await_turn(run) end
 	local moved, obstacle = nil, self.tracker.waiting

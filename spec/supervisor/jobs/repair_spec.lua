@@ -103,6 +103,14 @@ describe("the repair job", function()
 		assert.equal(1, model.moves)
 	end)
 
+	it("ends a rolling restart whose start finds damage, since that holds the lock", function()
+		local rollout = services.operations:track("rollout", "restart etcd")
+		services.rolling.active = { request = {}, operation = rollout:begin(f, "a change") }
+		crash "data"
+		job:prepare(f)
+		assert.same({ 1, 1 }, { rollout.failed, model.moves })
+	end)
+
 	it("does not apply an exit to another member's data", function()
 		crash "data"
 		f.data_dir.member_id = "999"
