@@ -162,6 +162,9 @@ end
 ---@param terms RestartTerms
 ---@return string?, string?
 function rolling:start_obstacle(f, terms)
+	if f.data_dir.state == "empty" and not f.data_dir.claim and not terms.manual then
+		return "the data directory is empty, so a restart would lose the local member's data"
+	end
 	local obstacle, cause = restart_check.obstacle(self.services.policy, self.services.state_dir.store, f)
 	if not terms.remedy or cause == "cannot-restart" then return obstacle, cause end
 end

@@ -10,15 +10,16 @@ local missing_files = require "etcd.storage.missing_files"
 
 local live_damage = {}
 
----Returns why the running etcd could not start again on its data, or nil.
+---Returns why the running etcd could not start again on its data, or nil. A hung etcd does not respond, and a deleted
+---database shows no lock, so any one sign that etcd runs is enough.
 ---@param place table
 ---@param f Facts
 ---@return LiveDamage?
 function live_damage.find(place, f)
 	local data, why, database_only = f.data_dir, nil, nil
-	if not place.path or not (data.locked or f.me.running) or fs.locked(place.database) == false then return nil end
-	if data.state == "damaged" and data.locked and f.me.running then
-		why = data.why
+	if not place.path or not (f.supervised or f.me.running or data.locked) then return nil end
+	if data.state == "damaged" then
+		why = not fs.stat(place.claim) and data.why or nil -- etcd removes the claim, unless it keeps its WAL elsewhere
 	elseif data.state == "member" then
 		why, database_only = missing_files.find(place, (clusters.probe_at(f, f.me.peer_urls[1]) or {}).version)
 	end
@@ -38,6 +39,7 @@ end
 function live_damage.detect(s, add)
 	local damage, f = s.host.damage, s.facts
 	if not damage or not f or s.stale then return end
+	if f.supervised and (s.supervisor or {}).state == "boot" then return end -- the facts are those of the last etcd
 	add("cannot-restart", "etcd is running, but could not start again: " .. damage.why,
 		"do not restart etcd. " .. remedy(damage, f))
 end

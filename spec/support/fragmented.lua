@@ -17,5 +17,6 @@ return function(me, probes)
 		me = me, machines = { a = "live", b = "live", c = "live" }, members = { "a", "b", "c" }, answers = answers,
 	}
 	for _, member in ipairs(f.clusters[1] and f.clusters[1].members or {}) do ids[member.name] = member.id end
+	f.data_dir.state = "member"
 	return f, ids
 end

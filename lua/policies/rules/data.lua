@@ -35,7 +35,8 @@ function data.running(f)
 	if dir.state == "unknown" then
 		return plan.of("fail", "etcd is running on this node, but its data directory cannot be read: " .. dir.why)
 	end
-	local advice = "stop the running etcd, or set the policy key etcd.data_dir to the directory that it uses"
+	local advice = dir.state == "damaged" and not dir.misconfigured and "take a backup before you stop that etcd"
+		or "stop the running etcd, or set the policy key etcd.data_dir to the directory that it uses"
 	return plan.of("fail", ("the etcd running on this node does not match the data in %s%s"):format(
 		dir.path or "etcd.data_dir", dir.why ~= "" and ": " .. dir.why or "; " .. advice), { advice = advice })
 end

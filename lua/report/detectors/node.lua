@@ -120,7 +120,8 @@ local function is_reported_elsewhere(s, step)
 	local lost = s.lost and not (f.data_dir.state == "damaged" or f.data_dir.locked or f.me.running)
 	local split = step.action == "fail" and f.me.running and clusters.two_with_quorum(f)
 	local deleted = f.data_dir.state == "empty" and (tables.find(s.jobs, "name", "membership") or {}).critical
-	return lost or split or deleted or partial.foreign or partial.doubt and step.action == "remove"
+	return lost or split or deleted or s.host.damage
+		or partial.foreign or partial.doubt and step.action == "remove"
 end
 
 local function of_refusal(f, turn, add)
@@ -152,10 +153,10 @@ local function without_plan(s, f, add)
 	if own and own.verdict == "refused" then add_not_started(s, add) end
 end
 
-local function add_hung(f, status, add)
+local function add_hung(s, f, add)
 	local problem = add("not-ready/hung", node.HUNG,
-		"read the service's log. Unless etcd is still starting, restart the service")
-	problem.expected = status.state == "start"
+		"read the service's log" .. (s.host.damage and "" or ". Unless etcd is still starting, restart the service"))
+	problem.expected = s.supervisor.state == "start"
 	if health.is_single_node(f) then problem.severity = "critical" end
 end
 
@@ -191,7 +192,7 @@ local function of_command(s, f, add)
 	local unit = not blocker and s.host.unit
 	if unit and (unit.exit or not is_held_up(s)) then add_failed_unit(s, unit, add) end
 	if node.is_hung(f, s.supervisor) then
-		add_hung(f, s.supervisor, add)
+		add_hung(s, f, add)
 	elseif s.turn then
 		of_finish(s, s.after or {}, add)
 		of_run(s, s.turn, add)

@@ -141,6 +141,27 @@ describe("a member that could not restart", function()
 		w:must_get("c", "key", "value")
 	end)
 
+	for _, files in ipairs { "wal/*.wal", "snap/db", "wal/*.wal snap/db", "wal/* snap/*" } do
+		world.it(("is stopped neither for a rollout nor for a hang without %s"):format(files), function(w)
+			w.policy.exec = ("{ %q, '--snapshot-count=1' }"):format(world.etcd)
+			local keep = "{ interval = 0.5, listen = '%s:2382', rollout = true, restart_hung = 10 }"
+			kept.founded(w, "a", { keep = keep:format(w:address "a") })
+			local node, pid = w:machine "a", kept.child(w, "a")
+			world.succeed("sh", "-c", 'cd "$0/member" && rm ' .. files, node.data)
+			local policy = node.dir .. "/policy.lua"
+			world.write(policy, (world.read(policy):gsub("count=1", "count=2")))
+			node.run:kill "HUP"
+			for _, job in ipairs { "rollout", "hung" } do
+				world.wait(function()
+					local detail = tables.find(kept.status(w, "a").supervise.jobs, "name", job).detail or ""
+					assert.equal(pid, kept.child(w, "a"))
+					return detail:find "could not start again" or detail:find "directory is empty", detail
+				end, 15, job .. " waits")
+				kept.kill(pid, "STOP")
+			end
+		end)
+	end
+
 	world.it("keeps running as the only voter, until a backup is taken and restored", function(w)
 		w.policy.backup = ("{ to = directory { path = %q } }"):format(w.root .. "/store")
 		kept.founded(w, "a", { keep = ("{ interval = 0.5, listen = '%s:2382', repair = true }"):format(w:address "a") })

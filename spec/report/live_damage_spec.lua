@@ -1,0 +1,27 @@
+-- When data without a WAL counts as that of a running etcd.
+-- SPDX-License-Identifier: MIT
+local datadir = require "etcd.storage.datadir"
+local live_damage = require "report.live_damage"
+local scratch = require "spec.support.scratch"
+
+describe("live damage", function()
+	local here
+
+	before_each(function() here = scratch.new() end)
+	after_each(function() here:remove() end)
+
+	local function find(signs)
+		return live_damage.find(datadir.at(here:path "data"), { supervised = signs.supervised, me = { running = signs.running },
+			data_dir = { state = "damaged", why = "no WAL", locked = signs.locked } })
+	end
+
+	it("needs one sign that etcd runs", function()
+		assert.is_nil(find {})
+		for _, sign in ipairs { "supervised", "running", "locked" } do assert.same({ why = "no WAL" }, find { [sign] = true }) end
+	end)
+
+	it("is not found if the claim shows that etcd keeps its WAL elsewhere", function()
+		here:write("data/member/wal/claim.json", "{}")
+		assert.is_nil(find { running = true })
+	end)
+end)
