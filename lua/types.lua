@@ -1153,7 +1153,7 @@ function fs.sync(path) end
 --- The absolute path of an existing file, without symbolic links.
 ---@return string|nil, string?, Code?
 function fs.realpath(path) end
---- Free bytes on the file system of a path, without those reserved for root.
+--- Free bytes on the file system of a path, without those reserved for root; math.maxinteger if it has no size.
 ---@return integer|nil, string?, Code?
 function fs.available(path) end
 --- Free inodes on the file system of a path; math.maxinteger if it does not count them.

@@ -90,8 +90,9 @@ causes.TABLE = {
 	},
 	["disk-full"] = {
 		meaning = "The volume of the data or WAL directory has less than 64 MB or fewer than 8 inodes available.",
-		runbook = HOST, severity = "critical", external = true, prevents_start = true,
+		runbook = HOST, severity = "critical", external = true,
 		explains = LOCAL_MEMBER_DOWN,
+		variants = { exhausted = { prevents_start = true } }, -- etcd starts without room for its next WAL file
 	},
 	["etcd-down"] = {
 		meaning = "The local etcd has exited or cannot start; a supervisor reports this as `not-ready`.",

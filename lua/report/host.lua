@@ -20,6 +20,7 @@ local tls_files = require "report.tls_files"
 ---@field foreign string?  the address to listen on, if this node does not have it
 ---@field denied Denial[]?
 ---@field full string?  the data or WAL directory, if its disk is full
+---@field exhausted boolean?  that disk has no room even for a small file
 ---@field no_inodes boolean?  that disk has space, but lacks inodes
 ---@field damage LiveDamage?
 ---@field tls TlsFiles?
@@ -43,6 +44,7 @@ local host = {}
 
 local ALWAYS_LOCAL = tables.set "0.0.0.0 :: ::1"
 local WAL_FILE_SIZE = 64e6 -- bytes; etcd exits if it cannot allocate the next one
+local MIN_BYTES = 1e6
 local MIN_INODES = 8 -- not 1, because an etcd that exits for lack of inodes releases those of its temporary files
 
 local function locate_pause_file(found, by)
@@ -52,8 +54,12 @@ end
 local function inspect_disks(found, by)
 	local place = datadir.of(by.policy)
 	for _, path in ipairs { place.path or nil, place.wal_dir } do
-		if not found.full and (fs.available(path) or math.huge) < WAL_FILE_SIZE then found.full = path end
-		if not found.full and (fs.inodes(path) or math.huge) < MIN_INODES then found.full, found.no_inodes = path, true end
+		local bytes, no_inodes = fs.available(path) or math.huge, (fs.inodes(path) or math.huge) < MIN_INODES
+		if bytes < MIN_BYTES or no_inodes then
+			found.full, found.exhausted, found.no_inodes = path, true, bytes >= MIN_BYTES or nil
+			return
+		end
+		if bytes < WAL_FILE_SIZE then found.full = found.full or path end
 	end
 end
 
@@ -133,13 +139,13 @@ function host.detect(s, add)
 		add_path(denial.path, code_of(denial, s.host.tls), (denial.backups and "backups fail: " or "") .. detail, advice)
 	end
 	if s.host.no_inodes then
-		add_path(s.host.full, "disk-full",
+		add_path(s.host.full, "disk-full/exhausted",
 			("the disk of %s has run out of inodes: fewer than %d are free, and each new file of etcd needs one")
 				:format(s.host.full, MIN_INODES),
 			("delete files that you do not need on that volume, whatever their size, or enlarge it; `df -i %s` shows the "
 				.. "count. Do not delete anything in `member`"):format(shell.path(s.host.full)))
 	elseif s.host.full then
-		add_path(s.host.full, "disk-full",
+		add_path(s.host.full, s.host.exhausted and "disk-full/exhausted" or "disk-full",
 			("the disk of %s is full: there is no space left for etcd's next WAL file, which takes 64 MB"):format(s.host.full),
 			"enlarge that volume, or free space on it. Do not delete anything in `member`")
 	end

@@ -10,6 +10,12 @@ local missing_files = require "etcd.storage.missing_files"
 
 local live_damage = {}
 
+-- etcd removes the claim from its WAL directory, and soon exits without that directory. Only the supervisor is sure to
+-- share etcd's ETCD_WAL_DIR.
+local function may_log_elsewhere(place, f)
+	return fs.stat(place.claim) or not f.supervised and not fs.stat(place.wal)
+end
+
 ---Returns why the running etcd could not start again on its data, or nil. A hung etcd does not respond, and a deleted
 ---database shows no lock, so any one sign that etcd runs is enough.
 ---@param place table
@@ -19,7 +25,7 @@ function live_damage.find(place, f)
 	local data, why, database_only = f.data_dir, nil, nil
 	if not place.path or not (f.supervised or f.me.running or data.locked) then return nil end
 	if data.state == "damaged" then
-		why = not fs.stat(place.claim) and data.why or nil -- etcd removes the claim, unless it keeps its WAL elsewhere
+		why = not may_log_elsewhere(place, f) and data.why or nil
 	elseif data.state == "member" then
 		why, database_only = missing_files.find(place, (clusters.probe_at(f, f.me.peer_urls[1]) or {}).version)
 	end

@@ -11,9 +11,9 @@ local tls_files = require "report.tls_files"
 
 local restart_check = {}
 
--- A relative path, or one in a directory that does not exist here, may name a file that only etcd sees.
+-- A file that is missing here may exist for etcd, as in a container.
 local function is_visible(finding)
-	return fs.stat(finding.path:match "^/.*/" or finding.path) ~= nil
+	return fs.stat(finding.path, { follow = true }) ~= nil
 end
 
 -- Those of the running launch do not matter: the restart may be what replaces them.

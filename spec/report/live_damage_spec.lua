@@ -16,11 +16,14 @@ describe("live damage", function()
 	end
 
 	it("needs one sign that etcd runs", function()
+		here:write("data/member/wal/0.tmp", "")
 		assert.is_nil(find {})
 		for _, sign in ipairs { "supervised", "running", "locked" } do assert.same({ why = "no WAL" }, find { [sign] = true }) end
 	end)
 
-	it("is not found if the claim shows that etcd keeps its WAL elsewhere", function()
+	it("is not found if etcd may keep its WAL elsewhere", function()
+		assert.is_nil(find { running = true })
+		assert.truthy(find { supervised = true })
 		here:write("data/member/wal/claim.json", "{}")
 		assert.is_nil(find { running = true })
 	end)

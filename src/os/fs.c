@@ -401,7 +401,8 @@ static int fs_available(lua_State *L)
 
 	if (statvfs(path, &st) != 0)
 		return fail_errno(L, "check the free space of", path, errno);
-	lua_pushinteger(L, (lua_Integer)st.f_bavail * (lua_Integer)st.f_frsize);
+	lua_Integer bytes = (lua_Integer)st.f_bavail * (lua_Integer)st.f_frsize;
+	lua_pushinteger(L, st.f_blocks ? bytes : LUA_MAXINTEGER); /* ramfs reports no size */
 	return 1;
 }
 

@@ -23,6 +23,18 @@ local function await_no_problem(w)
 end
 
 describe("a supervised node", function()
+	for kind, options in pairs { tmpfs = "size=160m,mode=700", ramfs = "mode=700" } do
+		world.it(("restarts on a %s with %s"):format(kind, options), function(w)
+			local data = w:machine("a").data
+			assert(fs.mkdir(data))
+			world.succeed("mount", "-t", kind, "-o", options, "small", data)
+			local _ <close> = setmetatable({}, { __close = function() world.succeed("umount", "-l", data) end })
+			kept.founded(w, "a")
+			assert.equal(0, select(2, output(w, "restart")))
+			kept.stop_all(w, "a")
+		end)
+	end
+
 	world.it("reports a volume without inodes, while etcd runs and after it has exited", function(w)
 		local data = w:machine("a").data
 		assert(fs.mkdir(data))
@@ -34,6 +46,7 @@ describe("a supervised node", function()
 		fill()
 		assert.matches("inodes", await_problem(w, "disk-full").detail)
 		assert.matches("df -i", output(w, "diagnose"), 1, true)
+		assert.matches("restart: .*inodes", (output(w, "restart")))
 		kept.stop_all(w, "a")
 		fill()
 		assert.matches("df -i", output(w, "diagnose"), 1, true)
