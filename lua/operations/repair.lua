@@ -217,7 +217,7 @@ end
 local function obstacle_to_rejoin(run, f)
 	local own = own_id(f)
 	local obstacle = disruption.obstacle(run, f, "a repair", own) or unfit_change(run, f)
-		or restart_check.obstacle(run.configured or run.policy, run.state, f, "cannot-restart")
+		or restart_check.obstacle(run.configured or run.policy, run.state, f, { except = "cannot-restart" })
 	if obstacle then return obstacle end
 	for _, member in ipairs(f.cluster.members) do
 		local probe = member.id ~= own and clusters.answered(member, f.probes, "quorum")

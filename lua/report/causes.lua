@@ -226,7 +226,7 @@ causes.TABLE = {
 			{ "no-quorum", "member-down", "too-few-voters", "not-ready/starting", "not-started" }),
 	},
 	["split-brain"] = {
-		meaning = "A second cluster serves beside this node's, or the backup store shows that one has.",
+		meaning = "A second cluster serves beside this node's, or the backup store shows that one has served.",
 		runbook = "runbooks/split-brain.md", severity = "critical", subject = "cluster", logged = false,
 		explains = all(WRONG_CLUSTER, { "member-down", "learner-stuck", "too-few-voters", "member-unlisted" }),
 		variants = { stored = { explains = { "job-failed/fork" } } }, -- only the backup store shows it

@@ -7,6 +7,7 @@ local task = require "core.task"
 local datadir = require "etcd.storage.datadir"
 local identity = require "facts.identity"
 local live_damage = require "report.live_damage"
+local lost_access = require "report.lost_access"
 local overrides = require "etcd.overrides"
 local permissions = require "report.permissions"
 local shell = require "util.shell"
@@ -98,10 +99,17 @@ local function inspect_permissions(found, by)
 	end
 end
 
+local function inspect_lost_access(found, by)
+	for _, denial in ipairs(by.facts and by.facts.supervised and lost_access.find(by.policy) or {}) do
+		found.denied = tables.filter(found.denied or {}, function(other) return other.path ~= denial.path end)
+		table.insert(found.denied, denial)
+	end
+end
+
 ---Each sets some fields of the host. For the service, it must not wait.
 ---@type fun(found: Host, by: Inspector)[]
 local INSPECTIONS = {
-	locate_pause_file, inspect_disks, inspect_data, inspect_address, inspect_tls, inspect_permissions,
+	locate_pause_file, inspect_disks, inspect_data, inspect_address, inspect_tls, inspect_permissions, inspect_lost_access,
 }
 
 ---(waits, for a command) Inspects this node. An inspection that raises an error does not stop the others.
@@ -128,6 +136,7 @@ function host.detect(s, add)
 		local problem = add(...)
 		problem.subject = path
 		if s.facts and s.facts.me.running then problem.severity = "warning" end
+		return problem
 	end
 	live_damage.detect(s, add)
 	if s.host.unreadable then
@@ -136,7 +145,8 @@ function host.detect(s, add)
 	end
 	for _, denial in ipairs(s.host.denied or {}) do
 		local detail, advice = permissions.describe(denial)
-		add_path(denial.path, code_of(denial, s.host.tls), (denial.backups and "backups fail: " or "") .. detail, advice)
+		detail = (denial.backups and "backups fail: " or "") .. detail
+		add_path(denial.path, code_of(denial, s.host.tls), detail, advice).prevents_start = denial.lost
 	end
 	if s.host.no_inodes then
 		add_path(s.host.full, "disk-full/exhausted",

@@ -25,6 +25,7 @@ local task = require "util.task"
 ---@field owner_uid integer?
 ---@field mode string  octal
 ---@field remedy string?  how to get access, if more is known than that the user needs it
+---@field lost boolean?  the supervisor had this access when it started etcd
 ---@field assumed "caller"|"owner"|nil  how the service's user was guessed
 
 local permissions = {}
@@ -128,6 +129,13 @@ local function store_denial(policy, directory, uid)
 	return one
 end
 
+local function with_remedy(policy, one, uid)
+	if not one or not one.directory then return one end
+	one.remedy = one.owner_uid == uid and advise_recursive(policy, "chmod -R u+rwX", one.directory)
+		or permissions.hand_over(policy, one.user, one.directory)
+	return one
+end
+
 ---@return Denial[]
 local function local_denials(policy, uid)
 	local place, list = datadir.of(policy), {}
@@ -135,10 +143,7 @@ local function local_denials(policy, uid)
 	list[#list + 1] = place.wal_dir and denial(place.wal_dir, uid, {}) or nil
 	list[#list + 1] = denial(policy.state_dir, uid, { "/lock", "/supervisor.lock" })
 	if list[2] and list[2].path == list[1].path then table.remove(list, 2) end -- a common parent
-	for _, one in ipairs(list) do
-		one.remedy = one.directory and (one.owner_uid == uid and advise_recursive(policy, "chmod -R u+rwX", one.directory)
-			or permissions.hand_over(policy, one.user, one.directory))
-	end
+	for _, one in ipairs(list) do with_remedy(policy, one, uid) end
 	return list
 end
 
@@ -147,10 +152,10 @@ local function backup_directory(policy)
 	return store and tostring(store.what):match "^/.*"
 end
 
-local last = { errors = "", denied = {} }
+local last = { errors = "" }
 
----Returns what is behind the access errors among this process's own. It inspects the files only when those errors
----change, and the backup directory only after a new error there, because a network mount may have hung since.
+---Returns what is behind the access errors among this process's own. It inspects the backup directory only
+---after a new error there, because a network mount may have hung since.
 ---@param policy Policy
 ---@param errors table<any, string>
 ---@return Denial[]
@@ -162,15 +167,14 @@ function permissions.explain(policy, errors)
 	end
 	table.sort(denials)
 	local joined, backups = table.concat(denials, "\n"), backup_directory(policy)
-	if joined == last.errors then return last.denied end
 	local stored = backups and joined:find(backups, 1, true) and last.stored
 	for _, text in ipairs(backups and denials or {}) do
 		local new = not last.errors:find(text, 1, true)
 		if new and text:find(backups, 1, true) then stored = store_denial(policy, backups, proc.uid()) end
 	end
-	last = { errors = joined, denied = denials[1] and local_denials(policy, proc.uid()) or {}, stored = stored }
-	last.denied[#last.denied + 1] = stored
-	return last.denied
+	local denied = denials[1] and local_denials(policy, proc.uid()) or {}
+	last, denied[#denied + 1] = { errors = joined, stored = stored }, stored or nil
+	return denied
 end
 
 -- The service is taken to run as the caller or, for root, as whoever else owns its files.
@@ -209,7 +213,7 @@ end
 ---Returns `denied` and the TLS files that the service may not read. Root can tell that only from their modes.
 ---@param denied Denial[]?
 ---@param policy Policy
----@param files TlsFiles
+---@param files TlsFiles|{denied: string[]}
 ---@param process "service"|"command"  the one that has inspected the files
 ---@return Denial[]
 function permissions.with_tls(denied, policy, files, process)
@@ -227,6 +231,14 @@ function permissions.with_tls(denied, policy, files, process)
 		end
 	end
 	return list
+end
+
+---Returns what keeps this process from writing to a data or WAL directory, if anything does.
+---@param policy Policy
+---@param directory string
+---@return Denial?
+function permissions.of_directory(policy, directory)
+	return with_remedy(policy, denial(directory, proc.uid(), DATA_PATHS), proc.uid())
 end
 
 ---Returns an error that names each file with etcd's credentials that this user may not read.

@@ -16,6 +16,7 @@ local tables = require "util.tables"
 ---@field advice string?  it never names a command that adds or removes a member past the safety gate
 ---@field because string?  the cause that its evidence names; it is left out while that is listed
 ---@field expected boolean?
+---@field prevents_start boolean?  this instance does, although its cause does not declare that
 ---@field transient boolean?  it is expected, and the time that other problems have lasted does not count for it
 ---@field key string?  identifies the fault in the log, if its detail varies
 ---@field peers table<string, true>?  the peer URLs of the nodes whose failure it explains

@@ -29,13 +29,16 @@ end
 ---@param policy Policy  with which etcd would start
 ---@param state State
 ---@param f Facts
----@param except string?  a cause that the caller is about to remove
+---@param options {except: string?, denied: Denial[]?}?  a cause that the caller is about to remove; for a command, what
+---the supervisor reports, since the caller may be another user
 ---@return string?, string?
-function restart_check.obstacle(policy, state, f, except)
-	local found = host.inspect { policy = policy, facts = f, errors = {}, ready = true,
-		tls = next_tls_files(policy, state, f) }
+function restart_check.obstacle(policy, state, f, options)
+	options = options or {}
+	local found = host.inspect { policy = policy, facts = f, ready = true, tls = next_tls_files(policy, state, f),
+		supervisor = { running = true, state = "run", jobs = {}, denied = options.denied } }
 	for _, problem in ipairs(problems.of { facts = f, host = found }) do
-		if causes.of(problem).prevents_start and problem.cause ~= except then return problems.line(problem), problem.cause end
+		local prevents = problem.prevents_start or causes.of(problem).prevents_start
+		if prevents and problem.cause ~= options.except then return problems.line(problem), problem.cause end
 	end
 end
 

@@ -9,7 +9,7 @@ describe("the restart check", function()
 	local function cause(policy, host, except)
 		local services = supervisor.services(policy)
 		local check = fresh("report.restart_check", { ["report.host"] = host and { inspect = function() return host end } })
-		return (select(2, check.obstacle(services.policy, services.state_dir.store, (fragmented "b"), except)))
+		return (select(2, check.obstacle(services.policy, services.state_dir.store, (fragmented "b"), { except = except })))
 	end
 
 	it("finds missing files and a full volume, except what the caller is about to repair", function()

@@ -120,7 +120,7 @@ local function machine(says)
 			} }
 		end },
 	})
-	local policy = { path = says.path or "/none", etcd = { data_dir = says.data_dir or "/none", tls = {} }, keep = {
+	local policy = { path = says.path or "/none", etcd = { data_dir = says.data_dir or "/none", tls = {}, extra = {} }, keep = {
 		interval = 0.001, lease = 2, prefix = "/", stop_timeout = says.patience or 20, restart = says.restart or { 0.001, 0.002 }, person = says.person or "wait",
 	} }
 	m.options = {}

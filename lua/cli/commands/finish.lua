@@ -26,6 +26,7 @@ local policy_trial = lazy "reconcile.policy_trial"
 local registration = lazy "reconcile.registration"
 local restart_check = lazy "report.restart_check"
 local operation_lock = lazy "operations.operation_lock"
+local supervisor = lazy "cli.diagnose.supervisor"
 local takeover = lazy "operations.takeover"
 
 local STORE_TIMEOUT, GATEWAY_TIMEOUT = 10, 30 -- seconds
@@ -78,8 +79,8 @@ local function wait_for_others(own)
 		if plan.action ~= "start" then return plan end
 		local broken, unknown = policy_trial.error(own.policy, f,
 			{ run = own, supervised = takeover.offered(own.policy.state_dir) })
-		local why = restart_check.obstacle(own.policy, own.state, f) or broken or unknown
-			or operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
+		local why = restart_check.obstacle(own.policy, own.state, f, { denied = (supervisor.read(own) or {}).denied })
+			or broken or unknown or operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
 		return why and { action = "wait", reason = "not safe to replace the next node: " .. why } or plan
 	end
 	local run <close> = runs.observing(own.policy, own.state,

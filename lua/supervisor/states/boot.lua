@@ -10,6 +10,7 @@ local facts = require "facts.clusters"
 local follower = require "restore.order.follower"
 local intervention = require "supervisor.states.intervention"
 local last_good = require "supervisor.last_good"
+local lost_access = require "report.lost_access"
 local machine = require "supervisor.machine"
 local plan = require "sdk.plan"
 local policies = require "config.load"
@@ -26,6 +27,7 @@ local function start_etcd(node, argv, env)
 	local services = node.services
 	local turn = assert(services.history.turn)
 	local command = services.fallback:prepare(node.jobs:launch({ argv = argv, env = env }, turn), turn.facts)
+	lost_access.record(services.policy)
 	local ok, message = services.etcd:start(command, services.policy.etcd.data_dir)
 	if ok then
 		services.fallback:started(services.etcd.command)

@@ -4,6 +4,7 @@ local fs = require "core.fs"
 local log = require "core.log"
 local task = require "core.task"
 local etcd_version = require "etcd.version"
+local lost_access = require "report.lost_access"
 local machine = require "supervisor.machine"
 local ordered = require "supervisor.states.ordered"
 local stop = require "supervisor.states.stop"
@@ -17,7 +18,8 @@ local EXIT_INTERVENTION = 4
 -- Returns a string that changes when the file is modified or replaced.
 local function fingerprint(path)
 	local stat = fs.stat(path, { follow = true })
-	return stat and ("%s %d %d %d %d %.6f"):format(path, stat.size, stat.inode, stat.mode, stat.uid, stat.mtime) or path
+	if not stat then return path end
+	return ("%s %d %d %d %d %d %.6f"):format(path, stat.size, stat.inode, stat.mode, stat.uid, stat.gid, stat.mtime)
 end
 
 -- Fingerprints the policy, the binary, the data directory, and every path in etcd's arguments and environment. Any
@@ -35,7 +37,7 @@ local function fingerprint_inputs(node)
 		paths[#paths + 1] = argument:match "^[^/=]*=(.+)" or argument:match ".+"
 	end
 	for i, path in ipairs(paths) do lines[i] = fingerprint(path) end
-	return table.concat(lines, "\n")
+	return table.concat(lines, "\n") .. "\n" .. lost_access.fingerprint(node.services.policy)
 end
 
 ---Returns a function that reports whether a file that etcd was started with has changed since this call.

@@ -35,6 +35,22 @@ describe("a supervised node", function()
 		end)
 	end
 
+	world.it("is not restarted on a volume that became read-only, and starts by itself once that is undone", function(w)
+		kept.founded(w, "a b c")
+		local data, pid = w:machine("a").data, kept.child(w, "a")
+		world.succeed("mount", "--bind", "-o", "ro", data, data)
+		local _ <close> = setmetatable({}, { __close = function() world.succeed("umount", "-l", data) end })
+		assert.matches("read%-only", await_problem(w, "permission-denied").detail)
+		assert.matches("restart: .*read%-only", (output(w, "restart")))
+		assert.matches("not safe to replace.*read%-only", (output(w, "finish", "--gate", "--timeout", "3")))
+		assert.equal(pid, kept.child(w, "a"))
+		kept.kill(pid, "KILL")
+		w:machine("a").run:says "Waiting for an operator"
+		world.succeed("mount", "-o", "remount,bind,rw", data)
+		w:converge("a b c", 40)
+		kept.stop_all(w, "a b c")
+	end)
+
 	world.it("reports a volume without inodes, while etcd runs and after it has exited", function(w)
 		local data = w:machine("a").data
 		assert(fs.mkdir(data))

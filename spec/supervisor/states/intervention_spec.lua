@@ -12,7 +12,8 @@ describe("a supervisor that waits for an operator", function()
 				{ argv = { "etcd", "" }, env = { ETCD_PEER_CRL_FILE = path, ETCD_CORS = "", ETCD_NAME = false } },
 				{ argv = { "etcd", "--peer-crl-file", path }, env = {} }, { argv = { "etcd", "--peer-crl-file=" .. path }, env = {} },
 			} do
-				local changed = intervention.watch_inputs { services = { etcd = { command = command }, policy = { path = "p", etcd = {} } } }
+				local changed = intervention.watch_inputs { services = { etcd = { command = command },
+					policy = { path = "p", etcd = { data_dir = false, tls = {} } } } }
 				assert.is_false(changed())
 				here:write("a=b crl", ("x"):rep(i))
 				assert.is_true(changed(), path)
