@@ -120,8 +120,8 @@ static void explain_refusal(const struct transfer *t, const char *alert, char *w
 {
 	if (t->tls->cert)
 		fit(why, n,
-		    "the server refused the client certificate %s (%s); check its expiry date and "
-		    "issuing CA",
+		    "the server refused the client certificate %s (%s); check its expiry date, "
+		    "issuing CA and key usage",
 		    t->tls->cert, alert);
 	else
 		fit(why, n,

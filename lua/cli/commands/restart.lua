@@ -32,6 +32,6 @@ return function(policy, options)
 		last = text
 		task.sleep(POLL_INTERVAL)
 	until task.now() > deadline
-	return give_up(exit.TIMEOUT, ("timed out after %g s: %s. A restart that has already begun continues")
+	return give_up(exit.TIMEOUT, ("timed out after %g s: %s. If the restart has already begun, it continues")
 		:format(timeout, last))
 end

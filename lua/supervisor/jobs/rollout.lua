@@ -52,8 +52,9 @@ local function version_failure(run, f, running)
 	if not running or minor == etcd_version.minor(running) then return nil end
 	local downgrading = (clusters.probe_at(f, f.me.peer_urls[1]) or {}).downgrading -- its data may not be converted yet
 	if minor and f.cluster and not downgrading and minor == etcd_version.minor(f.cluster.version) then return nil end
+	if not version then return "the etcd binary is missing or reports no version; run `etcd-bootstrap check`" end
 	return ("the new etcd binary has version %s, but etcd %s is running; to change the minor version, use the policy key "
-		.. "`upgrade`"):format(version or "unknown", running)
+		.. "`upgrade`"):format(version, running)
 end
 
 -- Returns why these changes need a restart of the service.
