@@ -87,7 +87,6 @@ describe("commands", function()
 		}),
 		["reconcile.replacement"] = { decide = function() return { action = says.unready and "wait" or "start", reason = says.unready } end },
 		["reconcile.policy_trial"] = { error = function() return says.raises, says.untried end },
-		["cli.diagnose.supervisor"] = { read = function() end },
 		["report.restart_check"] = { obstacle = function() return says.cannot_restart end },
 		["operations.operation_lock"] = { in_progress = function() return says.under_way end, observe = function() end },
 		["cli.diagnose.supervisor"] = { read = function() end }, ["report.log"] = { causes = function() end },

@@ -58,8 +58,8 @@ local function read_segment(place, name)
 	return segment, last and wal.snapshot_index(last)
 end
 
--- Returns the index of the WAL's last snapshot record: 0 if it has none, and nil if that cannot be read. etcd 3.7 starts
--- from there, even if that snapshot's file is gone.
+-- Returns the index of the WAL's last snapshot record: 0 if it has none, and nil if that cannot be read. etcd 3.7
+-- starts from there, even if that snapshot's file is gone.
 local function recorded_snapshot(place, segments)
 	for i = #segments, 1, -1 do
 		local segment, snapshot = read_segment(place, segments[i])

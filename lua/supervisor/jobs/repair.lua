@@ -62,7 +62,9 @@ function repair:take_precautions(f)
 		failure = self.backup:before_repair(f)
 		self.backed_up = not failure and task.now() or nil
 	end
-	return not failure or self.tracker:wait(failure, "warn")
+	if not failure then return true end
+	self.retry_at = math.max(self.retry_at, task.now() + RETRY_AFTER_ABORT)
+	self.tracker:wait(failure, "warn")
 end
 
 ---(waits) Probes again. Returns the request and the facts, if a repair is still needed and may begin.

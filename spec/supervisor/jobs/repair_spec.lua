@@ -72,6 +72,8 @@ describe("the repair job", function()
 		model.cause, model.irreversible = "damaged", true
 		assert.equal(0, attempt(function() return "the store is down" end))
 		assert.equal("the store is down", job:report().detail)
+		model.backup = error -- the next pass is too early for another one
+		job:step(f)
 		assert.same({ 0, false }, { attempt(lose_a_member), lock.held })
 		assert.same({ 1, 1 }, { attempt(lose_a_member), backups })
 	end)
