@@ -205,8 +205,9 @@ local function unfit_change(run, f)
 	if changes.identity or changes.http_port then
 		return "the member's name, URLs or HTTP port have changed since etcd started; undo that until it is repaired"
 	end
-	if not changes.program or (run.configured or run.policy).upgrade then return nil end
+	if not changes.program then return nil end
 	local installed = etcd_version.ask(run):join()
+	if installed and (run.configured or run.policy).upgrade then return nil end -- the older binary is started
 	if etcd_version.minor(installed) == etcd_version.minor(running) then return nil end
 	return ("etcd %s is running, but the installed version is %s; reinstall the running one until the member is repaired")
 		:format(running, installed or "unknown")

@@ -162,7 +162,8 @@ end
 ---@param terms RestartTerms
 ---@return string?, string?
 function rolling:start_obstacle(f, terms)
-	if f.data_dir.state == "empty" and not f.data_dir.claim and not terms.manual then
+	local rejoins = terms.manual and f.cluster and #clusters.voters(f.cluster) >= 3
+	if f.data_dir.state == "empty" and not f.data_dir.claim and not rejoins then
 		return "the data directory is empty, so a restart would lose the local member's data"
 	end
 	local obstacle, cause = restart_check.obstacle(self.services.policy, self.services.state_dir.store, f)

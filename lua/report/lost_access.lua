@@ -11,6 +11,7 @@ local lost_access = {}
 local TLS_KEYS = { "cert", "key", "ca", "peer_cert", "peer_key", "peer_ca" }
 
 local at_start = {} ---@type table<string, Denial|false>
+local existed = {} ---@type string[]
 
 local function of_file(policy, path)
 	local stat = fs.stat(path, { follow = true })
@@ -35,7 +36,15 @@ end
 ---Records what this process may use. The supervisor calls this as it starts etcd.
 ---@param policy Policy
 function lost_access.record(policy)
-	at_start = inspect(policy)
+	local paths
+	at_start, paths = inspect(policy)
+	existed = tables.filter(paths, function(path) return fs.stat(path, { follow = true }) end)
+end
+
+---Returns the paths that have been deleted since then.
+---@return string[]
+function lost_access.deleted()
+	return tables.filter(existed, function(path) return select(3, fs.stat(path, { follow = true })) == "missing" end)
 end
 
 ---Returns the denials that have appeared since then; none in a command.

@@ -7,6 +7,7 @@ local clusters = require "facts.clusters"
 local exit_reasons = require "supervisor.exit_reasons"
 local health = require "report.health"
 local host = require "report.host"
+local lost_access = require "report.lost_access"
 local plan_report = require "report.plan"
 local problems = require "report.problems"
 local steps = require "reconcile.apply.history"
@@ -128,7 +129,7 @@ end
 ---@param r SupervisorReport
 ---@return table
 function report.object(r)
-	local restarts, jobs = 0, json.list {}
+	local restarts, jobs, deleted = 0, json.list {}, lost_access.deleted()
 	local backup = assert(tables.find(r.jobs, "name", "backup")).status
 	for _, count in pairs(r.exits) do restarts = restarts + count end
 	for i, job in ipairs(r.jobs) do
@@ -142,7 +143,7 @@ function report.object(r)
 		state_dir = clean(r.policy.state_dir), state_dir_error = clean(r.state_dir_error), jobs = jobs,
 		policy_error = clean(r.policy_error), last_good = r.policy.last_good and true,
 		denied = (r.host.denied or {})[1] and json.list { table.unpack(r.host.denied) },
-		last_exit = exit_object(r),
+		deleted = deleted[1] and json.list(deleted), last_exit = exit_object(r),
 	}
 end
 

@@ -80,6 +80,14 @@ describe("a rolling restart", function()
 		return table.remove(services.etcd.restarts) ~= nil
 	end
 
+	it("restarts on an emptied directory only for an operator, and only if the member can rejoin", function()
+		f.data_dir.state = "empty"
+		assert.matches("is empty", rolling:start_obstacle(f, {}))
+		assert.is_nil(rolling:start_obstacle(f, { manual = true }))
+		table.remove(f.cluster.members)
+		assert.matches("is empty", rolling:start_obstacle(f, { manual = true }))
+	end)
+
 	it("checks under the lock that etcd could start again, and for a remedy only its data", function()
 		assert.is_false(restart(function() etcd.fault = "disk-full" end))
 		assert.same({ "disk-full", false }, { tracker.waiting, lock.held })

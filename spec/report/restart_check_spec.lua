@@ -6,10 +6,11 @@ local scratch = require "spec.support.scratch"
 local supervisor = require "spec.support.supervisor"
 
 describe("the restart check", function()
-	local function cause(policy, host, except)
+	local function cause(policy, host, except, status)
 		local services = supervisor.services(policy)
 		local check = fresh("report.restart_check", { ["report.host"] = host and { inspect = function() return host end } })
-		return (select(2, check.obstacle(services.policy, services.state_dir.store, (fragmented "b"), { except = except })))
+		return (select(2, check.obstacle(services.policy, services.state_dir.store, (fragmented "b"),
+			{ except = except, supervisor = status })))
 	end
 
 	it("finds missing files and a full volume, except what the caller is about to repair", function()
@@ -25,8 +26,9 @@ describe("the restart check", function()
 	it("finds an unusable TLS file, but not at a path that only etcd may see", function()
 		local here = scratch.new()
 		finally(function() here:remove() end)
-		local function with_ca(path) return cause { etcd = { scheme = "https", tls = { ca = path } } } end
+		local function with_ca(path, status) return cause({ etcd = { scheme = "https", tls = { ca = path } } }, nil, nil, status) end
 		assert.equal("certificate-invalid", with_ca(here:write("ca.crt", "no PEM")))
 		assert.is_nil(with_ca(here:path "only-in-the-container.crt"))
+		assert.equal("certificate-invalid", with_ca("/gone.crt", { running = true, deleted = { "/gone.crt" } }))
 	end)
 end)

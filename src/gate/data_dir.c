@@ -93,9 +93,12 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 		return rule_no(why,
 		    "member %" PRIx64 " of cluster %" PRIx64
 		    " is running on this node, but %s is empty. If the data was deleted, take a "
-		    "backup now, before etcd exits, then restart one node at a time. Otherwise "
+		    "backup now, before etcd exits, then %s. Otherwise "
 		    "correct the policy key `etcd.data_dir`",
-		    m->id, cluster, v->data.path);
+		    m->id, cluster, v->data.path,
+		    !v->u || seen_voters(v->roster) >= 3
+			? "restart one node at a time"
+			: "stop the clients, take another, and restore that one");
 	return rule_cannot(why,
 	    "cannot start member %" PRIx64 " of cluster %" PRIx64
 	    " without its data, because acknowledged writes could be lost. Mount its data volume. "

@@ -79,7 +79,7 @@ local function wait_for_others(own)
 		if plan.action ~= "start" then return plan end
 		local broken, unknown = policy_trial.error(own.policy, f,
 			{ run = own, supervised = takeover.offered(own.policy.state_dir) })
-		local why = restart_check.obstacle(own.policy, own.state, f, { denied = (supervisor.read(own) or {}).denied })
+		local why = restart_check.obstacle(own.policy, own.state, f, { supervisor = supervisor.read(own) })
 			or broken or unknown or operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
 		return why and { action = "wait", reason = "not safe to replace the next node: " .. why } or plan
 	end

@@ -16,6 +16,7 @@ local attribution = require "report.attribution"
 ---@field quiet boolean?  it has just responded, with an empty list of problems
 ---@field jobs JobReport[]
 ---@field denied Denial[]?
+---@field deleted string[]?  the paths with which it started etcd, and that no longer exist
 
 ---@class Unready  Why the local etcd is not a voter with quorum.
 ---@field reason string
