@@ -36,7 +36,7 @@ return {
 		specs = {
 			"integration/etcd/installer", "integration/reconcile/traced", "integration/restore/", "integration/examples/readme",
 			"integration/operations/", "integration/cloud/aws", "integration/examples/demo", "integration/examples/guides",
-			"integration/report/diagnosing", "integration/supervisor/last_good", "integration/reconcile/killed",
+			"integration/supervisor/last_good", "integration/reconcile/killed",
 			"integration/reconcile/growing", "integration/reconcile/nospace_eviction",
 			"integration/tls/", "integration/etcd/", "integration/backup/", "integration/reconcile/",
 			"integration/supervisor/", "integration/report/", "integration/launch/", "cli/check/",
@@ -69,7 +69,8 @@ return {
 		needs = { go = ETCD },
 		sources = { "lua/report/", "lua/cli/diagnose/", "lua/supervisor/", "lua/operations/", "lua/etcd/storage/",
 			"lua/reconcile/observe/", "lua/restore/", "lua/history/", "lua/standing/", "src/gate/" },
-		specs = { "integration/incidents/", "integration/restore/first_advice" },
+		specs = { "integration/incidents/", "integration/restore/first_advice", "integration/report/diagnosing",
+			"integration/restore/advice" },
 	},
 	{
 		name = "aws",

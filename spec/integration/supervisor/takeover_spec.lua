@@ -43,7 +43,7 @@ describe("beside a supervisor", function()
 
 	world.it("one command at a time holds the node, and etcd restarts after it", function(w)
 		kept.founded(w, "a")
-		local policy = { state_dir = w.machines.a.data .. ".state", keep = { stop_timeout = 60 } }
+		local policy = { state_dir = w.machines.a.data .. ".state", etcd = {}, keep = { stop_timeout = 60 } }
 		do
 			local node <close> = assert(takeover.begin(policy, "test"))
 			assert.is_true(kept.ready(w, "a"))
