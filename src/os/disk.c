@@ -122,7 +122,7 @@ static bool step_link(char path[PATH_MAX], struct trouble *t)
 
 /* Set path to what `from` links to, in the end: a file, or a name that is still free.  realpath
  * would not do, for the file that /etc/foo points to in /run is gone after each boot. */
-static bool resolve(const char *from, char path[PATH_MAX], bool inherit, struct trouble *t)
+static bool resolve(const char *from, char path[PATH_MAX], struct trouble *t)
 {
 	struct stat st;
 
@@ -141,12 +141,6 @@ static bool resolve(const char *from, char path[PATH_MAX], bool inherit, struct 
 			return refuse(t,
 			    "the path is another user's symlink in a world-writable directory; use "
 			    "a different path",
-			    EACCES);
-		/* The directory's owner must not direct root's write to another file. */
-		if (inherit && geteuid() == 0 && st.st_uid != 0)
-			return refuse(t,
-			    "the path is another user's symlink, which root does not follow here; "
-			    "remove the link",
 			    EACCES);
 		if (!step_link(path, t))
 			return false;
@@ -293,7 +287,7 @@ bool disk_put(const char *path, const char *data, size_t n, const struct access 
 
 	if (way == FRESH)
 		return place_durably(path, data, n, a, way, t);
-	return resolve(path, target, a->inherit, t) && place_durably(target, data, n, a, way, t);
+	return resolve(path, target, t) && place_durably(target, data, n, a, way, t);
 }
 
 static void remove_abandoned(int dir, const char *name)
@@ -313,7 +307,7 @@ bool disk_sweep(const char *path, struct trouble *t)
 	char target[PATH_MAX];
 	const struct dirent *entry;
 
-	if (!resolve(path, target, false, t))
+	if (!resolve(path, target, t))
 		return false;
 	int fd = open_parent(target, t);
 	DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
