@@ -51,6 +51,10 @@ function advice.start_here(s)
 	end
 	local text = "start the service (etcd-bootstrap run or supervise). If it has been started, read its log and etcd's to "
 		.. "see why etcd is not running: the cause is unknown here"
+	if s.host.hand_over then
+		text = ("%s. The data directory belongs to root; only if etcd runs as the user etcd, %s")
+			:format(text, s.host.hand_over)
+	end
 	return table.concat({ text, advice.hidden_data(f) }, ". ")
 end
 

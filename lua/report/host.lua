@@ -26,6 +26,7 @@ local tls_files = require "report.tls_files"
 ---@field damage LiveDamage?
 ---@field tls TlsFiles?
 ---@field unit FailedUnit?
+---@field hand_over string?  how to give the directories to the user etcd, if they are root's and etcd has not used them
 ---@field unreadable string?  the credentials that this command cannot read, if that hides the cluster from it
 ---@field errors string[]?  what the inspections have raised
 
@@ -93,6 +94,9 @@ local function inspect_permissions(found, by)
 		found.denied = permissions.explain(by.policy, by.errors)
 	elseif not by.facts.me.running then
 		found.denied = permissions.predict(by.policy, by.unit and by.unit.uid)
+		local data = by.facts.data_dir
+		local stat = data.claim and data.path and not by.unit and fs.stat(data.path, { follow = true })
+		if stat and stat.uid == 0 then found.hand_over = permissions.hand_over(by.policy, "etcd:", data.path) end
 	end
 	if found.tls and (by.errors or tables.any(by.facts.probes, tls.failure)) then
 		found.denied = permissions.with_tls(found.denied, by.policy, found.tls, by.errors and "service" or "command")
