@@ -40,7 +40,7 @@ describe("diagnose beside a unit without a supervisor", function()
 		local restart, advice, enter = node(w)
 		for _, data in ipairs { "empty", "member" } do
 			restart { flags = "--name old" }
-			assert.not_matches("Only root", advice())
+			assert.not_matches("chown", advice())
 			world.await_match("^[^\n]*kv.service[^\n]*conflicting environment variable[^\n]*ExecStart=", advice)
 			restart {}
 			w:must_put("a", "k", data)
