@@ -1,5 +1,5 @@
 -- Checks that each cause in lua/report/causes.lua is complete, and has a row in the chaos oracle, a transcript and a
--- section in the reference. Usage: lua5.4 tools/causes.lua
+-- row in the reference. Usage: lua5.4 tools/causes.lua
 -- SPDX-License-Identifier: MIT
 package.path = "./?.lua;lua/?.lua"
 package.loaded["util.check"] = {} -- it needs the C core, and no row of the oracle is called here
@@ -38,7 +38,7 @@ for code, cause in pairs(causes.TABLE) do
 	local transcript = ("spec/report/transcripts/%s.txt"):format(code)
 	expect(oracle.PRESENT[code], code, "has no row in tools/chaos/oracle/causes.lua")
 	expect(read(transcript), code, "has no transcript %s", transcript)
-	expect(reference:find("\n### " .. code .. "\n", 1, true), code, "is not in the reference; run make docs")
+	expect(reference:find(('<a id="%s">'):format(code), 1, true), code, "is not in the reference; run make docs")
 end
 for code in pairs(oracle.PRESENT) do
 	expect(causes.TABLE[code], code, "has a row in the chaos oracle, but is not in lua/report/causes.lua")

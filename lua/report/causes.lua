@@ -49,7 +49,7 @@ causes.TABLE = {
 		explains = all(LOCAL_MEMBER_DOWN, ANY_WAIT),
 	},
 	["alarm"] = {
-		meaning = "etcd has raised the alarm NOSPACE or CORRUPT, and rejects writes.",
+		meaning = "etcd has raised the alarm NOSPACE or CORRUPT; the runbook also covers a nearly full database.",
 		runbook = "runbooks/nospace.md", severity = "critical", subject = "cluster", logged = false,
 		explains = MAINTENANCE_WAITS,
 	},
@@ -79,7 +79,7 @@ causes.TABLE = {
 		explains = LOCAL_MEMBER_DOWN,
 	},
 	["data-diverged"] = {
-		meaning = "The members hold different data at the same revision.",
+		meaning = "The members hold different data at the same revision; if that lasts, its own alert is critical.",
 		runbook = "runbooks/damaged-data.md", severity = "warning", subject = "cluster",
 		explains = MAINTENANCE_WAITS,
 		variants = { exit = { logged = false, explains = all(LOCAL_MEMBER_DOWN, { "etcd-down", "not-ready/starting" }) } },
@@ -138,7 +138,7 @@ causes.TABLE = {
 	},
 	["member-down"] = {
 		meaning = "A voter is not healthy, but the cluster has quorum.",
-		runbook = NODE, severity = "warning", subject = "cluster",
+		runbook = NODE .. "#a-member-is-down", severity = "warning", subject = "cluster",
 		explains = all(MAINTENANCE_WAITS, { "job-waiting/membership" }),
 		variants = { ["local"] = { explains = all(MAINTENANCE_WAITS, { "not-started" }) } },
 	},
@@ -188,7 +188,7 @@ causes.TABLE = {
 	},
 	["policy-invalid"] = {
 		meaning = "The policy file has an error, and is not in force.",
-		runbook = "guides/checking.md", severity = "warning", logged = false, escalates = true,
+		runbook = "runbooks/job-fails.md#the-policy-is-invalid", severity = "warning", logged = false, escalates = true,
 	},
 	["policy-warning"] = {
 		meaning = "The policy has a doubtful setting.",
@@ -215,8 +215,8 @@ causes.TABLE = {
 		},
 	},
 	["refused"] = {
-		meaning = "The safety gate refuses this node's next step.",
-		runbook = "reference/safety.md", severity = "warning", commands_only = true,
+		meaning = "The safety gate refuses this node's next step; a supervisor counts that for `EtcdChangeRefused`.",
+		runbook = NODE .. "#a-safety-rule-refuses", severity = "warning", commands_only = true,
 		explains = { "too-few-voters/local" },
 	},
 	["restore-unfinished"] = {

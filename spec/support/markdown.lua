@@ -9,14 +9,31 @@ local function prose(text)
 	return (("\n" .. text):gsub("\n%s*```.-\n%s*```", "\n"))
 end
 
--- The set of anchors that GitHub gives to the headings of a Markdown text.
+local function slug_of(heading)
+	return (heading:gsub("%[(.-)%]%(.-%)", "%1"):lower():gsub("[^%w _-]", ""):gsub(" ", "-"))
+end
+
+---Returns the prose between a link's heading and the next heading. Raises an error if there is no such heading.
+---@param target string  PATH#ANCHOR, or PATH for the page's title
+---@return string
+function markdown.section(target)
+	local path, anchor = target:match "^([^#]*)#?(.*)$"
+	local text = prose(assert(fs.read(path))) .. "\n#"
+	for heading, start in text:gmatch "\n#+ ([^\n]+)()" do
+		if anchor == "" or slug_of(heading) == anchor then return text:match("^(.-)\n#", start) end
+	end
+	error("no such heading: " .. target)
+end
+
+-- The set of a Markdown text's explicit anchors, and of those that GitHub gives to its headings.
 function markdown.anchors(text)
 	local set, repeats = {}, {}
 	for heading in prose(text):gmatch "\n#+ ([^\n]+)" do
-		local slug = heading:gsub("%[(.-)%]%(.-%)", "%1"):lower():gsub("[^%w _-]", ""):gsub(" ", "-")
+		local slug = slug_of(heading)
 		set[repeats[slug] and slug .. "-" .. repeats[slug] or slug] = true
 		repeats[slug] = (repeats[slug] or 0) + 1
 	end
+	for id in prose(text):gmatch '<a id="(.-)">' do set[id] = true end
 	return set
 end
 
