@@ -91,7 +91,7 @@ definitions.commands = {
 	{
 		name = "plan", summary = "show what the run command would do next, and why",
 		description = "Changes nothing. Exits with status 0 if `run` would proceed, 3 if it would wait, "
-			.. "and 4 if it would refuse to act for safety.",
+			.. "4 if it would refuse to act for safety, and 5 on split brain.",
 		policy = "load", options = "explain facts json timeout output override record replay trace",
 		example = "plan --explain",
 	},
