@@ -88,6 +88,24 @@ function modules.file(file)
 	end
 end
 
+local noted = {} -- the notes that were logged
+
+---Logs a note, once, for each file that is not used because the search found `used` first.
+---@param used string
+---@param searched string[]  the paths at which the search looks, in its order
+function modules.note_hidden(used, searched)
+	local passed = false
+	for _, path in ipairs(searched) do
+		local stat = passed and fs.stat(path, { follow = true })
+		if stat and stat.type == "file" and file_paths.identity(path) ~= file_paths.identity(used) then
+			local note = ("using %s, which hides %s because it comes first in the search order"):format(used, path)
+			if not noted[note] then log.info(note) end
+			noted[note] = true
+		end
+		passed = passed or path == used
+	end
+end
+
 -- Returns the user's files for a module, in the order of the directories and then of `aliases`.
 local function files_of(aliases)
 	local files = {}
@@ -225,6 +243,19 @@ local function candidates(name)
 	return files_of(aliases)
 end
 
+---Returns the files that could serve as a module in place of `path`, and `path` itself, in search order.
+---If a script requires stores.NAME, then markers/NAME.lua and stores/NAME.lua are two modules.
+---@param name string
+---@param path string
+---@return string[]
+local function alternatives(name, path)
+	for _, alias in ipairs(namesakes.required(name) and legacy.names(name) or {}) do
+		local files = files_of { alias }
+		if tables.contains(files, path) then return files end
+	end
+	return candidates(name)
+end
+
 -- Returns the user's file for a module, or nil, and whether `require` named that very file.
 local function locate(name, written)
 	if stale then loaded, paths, stale = reusable(), {}, false end
@@ -261,6 +292,7 @@ function modules.require(name, written)
 	if loaded[key] ~= nil and loaded[key] ~= LOADING then return loaded[key] end
 	local path, required = locate(name, written)
 	if not path and not shipped.names[name] then error(unknown(name), 2) end
+	if path then modules.note_hidden(path, alternatives(name, path)) end
 	local value = load_once(name, path, required)
 	loaded[key] = value
 	return value

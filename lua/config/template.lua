@@ -2,6 +2,7 @@
 -- Together with sdk.template, this is the global `template`.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
+local fs = require "core.fs"
 local modules = require "config.modules"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
@@ -48,6 +49,17 @@ function template.is_file(name)
 	return name:find "[^%w_-]" ~= nil
 end
 
+---Returns the paths at which a text template is searched, in order.
+---@param name string
+---@return string[]
+local function text_paths(name)
+	local paths = {}
+	for _, prefix in ipairs { "/templates/", "/" } do
+		for _, dir in ipairs(modules.dirs) do table.insert(paths, dir .. prefix .. name) end
+	end
+	return paths
+end
+
 -- The template of this name: a module, or a text file where modules are looked for.
 ---@param name string
 ---@return function|nil, string?, Code?
@@ -55,14 +67,21 @@ function template.find(name)
 	if name:find "^/" then return from_file(name) end
 	local module = "templates." .. name
 	if not template.is_file(name) and modules.exists(module) then
+		local script = modules.find(module)
+		if script then modules.note_hidden(script, { script, table.unpack(text_paths(name)) }) end
 		local fine, made = pcall(modules.require, module)
 		if not fine then return usage("%s", guarded.raised(made)) end
 		if type(made) == "function" then return made end
 		return usage("the template module %s must return a function, got %s", module, check.shown(made))
 	end
 	local outside = ("/" .. name .. "/"):find("/../", 1, true) -- of the directories that are searched
-	local path = not outside and (modules.file("templates/" .. name) or modules.file(name))
-	if path then return from_file(path) end
+	local searched = outside and {} or text_paths(name)
+	for _, path in ipairs(searched) do
+		if fs.stat(path) then
+			modules.note_hidden(path, searched)
+			return from_file(path)
+		end
+	end
 	return unknown(name)
 end
 
