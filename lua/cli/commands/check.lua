@@ -88,6 +88,10 @@ return function(policy, options)
 	local ok, why = check_outputs(policy)
 	if not ok then return exit.usage(options.policy .. ": " .. why) end
 	for _, warning in ipairs(unsafe_settings.warnings(policy)) do log.warn(warning) end
+	if policy.found == "refused" and not policy.marker then
+		report('found = "refused" cannot bootstrap a cluster without a marker; set the policy key `marker`',
+			"the nodes may only join an existing cluster, or be started with `--override roll-call`")
+	end
 	check_scripts(policy, options)
 	local found = offline_checks.run(policy)
 	for _, warning in ipairs(found.warnings) do log.warn(warning) end

@@ -25,6 +25,11 @@ describe("check --strict", function()
 		return workdir.run(here.dir, status, "check", "--strict", "p.lua")
 	end
 
+	it('notes that found = "refused" cannot bootstrap without a marker', function()
+		assert.matches('info: found = "refused" cannot bootstrap .*`marker`', check(0, policy 'found = "refused"'))
+		assert.equal("p.lua: ok\n", check(0, policy 'found = "refused", marker = file { path = "/shared/marker" }'))
+	end)
+
 	for _, case in ipairs {
 		{ 'p.lua:4: cannot assign global "plan"', decide "plan = p" },
 		{ 'p.lua:4: unknown name "print"', decide 'if fs.read "/no/file" then print(p) end' },
