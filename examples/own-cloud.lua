@@ -1,5 +1,5 @@
 -- A provider for a cloud without built-in support: Vultr instances tagged "etcd".
--- docs/guides/writing-scripts.md describes the keys.
+-- docs/guides/writing-a-provider.md describes the keys.
 return {
 	discover = provider.json {
 		endpoint = args.endpoint or "https://api.vultr.com", token_variable = "VULTR_API_KEY",

@@ -677,7 +677,7 @@ function Permit:take(action) end
 ---@field self string?          this machine's name, uuid or address
 ---@field timeout number?       seconds for one answer, 30
 ---@field pause number?         seconds of the first pause at most, 0.2
----@class provider.json: provider.Question  a cloud for provider.json; see docs/guides/writing-scripts.md
+---@class provider.json: provider.Question  a cloud for provider.json; see docs/guides/writing-a-provider.md
 ---@field endpoint string|fun(here: table): string
 ---@field machine {id: Place?, name: Place?, private_v4: Place?, private_v6: Place?, public_v4: Place?, public_v6: Place?, hostname: Place?, zone: Place?, region: Place?, state: Place?, launched: Place?, tags: Place?}
 ---@field states table<string, string>?  what the API's words stand for; any other is "unknown"

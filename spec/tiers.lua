@@ -36,7 +36,7 @@ return {
 		specs = {
 			"integration/etcd/installer", "integration/reconcile/traced", "integration/restore/", "integration/examples/readme",
 			"integration/operations/", "integration/cloud/aws", "integration/examples/demo", "integration/examples/guides",
-			"integration/supervisor/last_good", "integration/reconcile/killed",
+			"integration/supervisor/last_good", "integration/reconcile/killed", "integration/examples/scripts",
 			"integration/reconcile/growing", "integration/reconcile/nospace_eviction",
 			"integration/tls/", "integration/etcd/", "integration/backup/", "integration/reconcile/",
 			"integration/supervisor/", "integration/report/", "integration/launch/", "cli/check/",

@@ -1,6 +1,7 @@
 -- The provider pages: every example loads, and every provider is in the table of what was tested.
 -- SPDX-License-Identifier: MIT
 local clouds = require "spec.providers.clouds"
+local fields = require "spec.support.fields"
 local fs = require "core.fs"
 local inventory = require "sdk.inventory"
 local policies = require "config.load"
@@ -44,43 +45,36 @@ describe("the provider documentation", function()
 		for name in pairs(clouds) do assert.matches("`" .. name .. "`", reference:match "Tested against.-\n\n", 1, true) end
 	end)
 
-	local guide = assert(fs.read "docs/guides/writing-scripts.md")
-		.. assert(fs.read "docs/guides/writing-a-provider.md"):match "(.*)## The whole example"
+	local guide = assert(fs.read "docs/guides/writing-a-provider.md")
 
 	local function assert_passes_on_guide(spec)
 		local dir = scratch.new()
 		finally(function() dir:remove() end)
 		for name, source in guide:gmatch "```lua\n%-%- (%S+)(.-)```" do dir:write(name, source) end
 		dir:write("guide_spec.lua", spec)
-		assert.matches("1 success / 0 failures / 0 errors", scripts.run_in(dir.dir, "test").stdout, 1, true)
+		dir:write("token", "example-token")
+		assert.matches("1 success / 0 failures / 0 errors", scripts.run_in(dir.dir, "test", "guide_spec.lua").stdout, 1, true)
 	end
 
-	it("shows a custom provider that maps states, and fails rather than return a partial list", function()
-		assert_passes_on_guide [=[
-			it("discovers", function()
-				local hosts = json.encode { { name = "a", ip = "10.0.0.11", status = "running" },
-					{ name = "b", ip = "10.0.0.12", status = "stopped" }, { name = "c", status = "destroyed" } }
-				testing.http { ["GET https://cmdb.example.com/etcd"] = { hosts, { status = 503 }, hosts:sub(1, 60) } }
-				local discover = testing.load("cmdb.lua", { set = { self = "a" } }).discover
-				local a, b, c = table.unpack(assert(discover {}).instances)
-				assert.same({ "live", "unknown", "dead" }, { a.state, b.state, c.state })
-				assert.same({ "http", "parse" }, { select(3, discover {}), (select(3, discover {})) })
-			end)]=]
+	it("describes every key of provider.json", function()
+		local pages = guide .. fs.read "docs/reference/script-interfaces.md":match "\n## Further keys.-\n## "
+			.. fs.read "docs/reference/providers.md":match "\n## Common options.-\n## "
+		for key in pairs(fields.declared "provider.json") do assert.matches("\n|[^|]*`" .. key .. "`", pages) end
 	end)
 
-	for _, name in ipairs { "cmdb.lua", "cmdb-json.lua" } do
+	for _, name in ipairs { "cmdb.lua", "policy.lua" } do
 		it("shows a custom provider that evicts a deleted host, but not a stopped one: " .. name, function()
 			assert_passes_on_guide(([=[
-				local policy = testing.load(%q, { set = { self = "d" } })
+				local policy = testing.load(%q, { set = { self = "d", token_file = "token" } })
 
 				local function decide(status_of_c)
-					local hosts = json.encode {
+					local hosts = {
 						{ name = "a", ip = "10.0.0.11", status = "running" },
 						{ name = "b", ip = "10.0.0.12", status = "running" },
 						{ name = "d", ip = "10.0.0.14", status = "running" },
 						status_of_c and { name = "c", ip = "10.0.0.13", status = status_of_c },
 					}
-					testing.http { ["GET https://cmdb.example.com/etcd"] = hosts }
+					testing.http { ["GET https://cmdb.example.com/etcd"] = json.encode { hosts = hosts } }
 					local missing = { { name = "c", peer_urls = { "http://10.0.0.13:2380" } } }
 					local found = assert(policy.discover { missing = missing })
 					local machines = { c = "gone" }

@@ -1,4 +1,4 @@
--- The guides to the main tasks are short, and end with whole files that work. The group `lifecycle` runs the units
+-- The guides to the main tasks are short, and have whole files that work. The group `lifecycle` runs the units
 -- and jobs, and the group `systemd` the runbooks.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
@@ -21,7 +21,11 @@ end
 describe("the README leads in at most 3,000 words to", function()
 	it("a replaced tool", function() assert_short_path("docs/guides/", "migration.md", "install.md") end)
 	it("an eviction policy", function() assert_short_path("docs/guides/", "eviction-policy.md", "testing.md") end)
-	it("a provider", function() assert_short_path("docs/guides/", "writing-a-provider.md") end)
+	it("a limit of one eviction an hour", function() assert_short_path("docs/guides/", "eviction-policy.md") end)
+	it("a provider with a token and pages", function() assert_short_path("docs/guides/", "writing-a-provider.md") end)
+	it("a provider for an AWS API", function()
+		assert_short_path("docs/guides/", "writing-a-provider.md", "../../examples/cloud-map.lua")
+	end)
 	it("a template", function() assert_short_path("docs/guides/", "templates.md", "systemd-and-upstart.md") end)
 
 	it("the remedy of each symptom", function()
@@ -34,19 +38,72 @@ describe("the README leads in at most 3,000 words to", function()
 	end)
 end)
 
+-- Saves the files of a guide in a new directory. Returns that, and the commands of the guide's whole example.
+local function save_files(guide)
+	local here, page = scratch.new(), assert(fs.read(("docs/guides/%s.md"):format(guide)))
+	for name, source in page:gmatch "```lua\n%-%- (%S+)(.-)```" do here:write(name, source) end
+	return here, page:match "\n## The whole example\n.-```sh\n(.-)```"
+end
+
+local function assert_passes(here, commands)
+	commands = commands:gsub("etcd%-bootstrap", '"$0"')
+	local result = assert(proc.run { "env", "-C", here.dir, "sh", "-ec", commands, scripts.binary, timeout = 120 })
+	assert.equal(0, result.status, result.stdout .. result.stderr)
+	assert.matches("2 successes / 0 failures / 0 errors.*%.lua: ok", result.stdout)
+end
+
+-- spec/integration/examples/scripts_spec.lua runs it on several nodes of a real cluster.
+describe("the limit of one eviction an hour", function()
+	it("passes check --strict, and delays an eviction in a simulated cluster", function()
+		local here = save_files "eviction-policy"
+		finally(function() here:remove() end)
+		here:write("hourly_spec.lua", [=[
+			local NOW = testing.at "2026-12-01T10:00Z"
+			local LAST = require "sdk.crypto".base64(json.encode { member = "1", at = NOW })
+
+			local function voters_after(duration, txn)
+				local responses, nodes = {}, {}
+				for i, name in ipairs { "a", "b", "c" } do
+					nodes[i] = { name = name, address = "192.0.2." .. i }
+					local kv = ("POST http://%s:2379/v3/kv/"):format(nodes[i].address)
+					responses[kv .. "range"] = json.encode { kvs = { { value = LAST, mod_revision = "2" } } }
+					responses[kv .. "txn"] = txn
+				end
+				testing.http(responses)
+				local cluster = testing.cluster { policy = testing.load "hourly.lua", now = NOW, nodes = nodes }
+				cluster:run "1m"
+				cluster:terminate "c"
+				cluster:run(duration)
+				return #cluster:voters()
+			end
+
+			it("waits an hour from the end of the last approval", function()
+				assert.equal(3, voters_after("66m", '{"succeeded":true}'))
+				assert.equal(2, voters_after("75m", '{"succeeded":true}'))
+			end)
+
+			it("evicts nothing that it could not record", function()
+				assert.equal(3, voters_after("75m", "{}"))
+				assert.equal(3, voters_after("75m", { status = 400 }))
+			end)]=])
+		assert_passes(here, "etcd-bootstrap test hourly_spec.lua; etcd-bootstrap check --strict hourly.lua")
+	end)
+end)
+
 describe("the whole example", function()
 	for _, guide in ipairs { "eviction-policy", "writing-a-provider", "templates" } do
 		it("passes its own commands in the guide " .. guide, function()
-			local here = scratch.new()
+			local here, commands = save_files(guide)
 			finally(function() here:remove() end)
-			local section = assert(fs.read(("docs/guides/%s.md"):format(guide))):match "\n## The whole example\n.*"
-			for name, source in section:gmatch "```lua\n%-%- (%S+)(.-)```" do here:write(name, source) end
-			local commands = section:match "```sh\n(.-)```":gsub("etcd%-bootstrap", '"$0"')
-			local result = assert(proc.run { "env", "-C", here.dir, "sh", "-ec", commands, scripts.binary, timeout = 120 })
-			assert.equal(0, result.status, result.stdout .. result.stderr)
-			assert.matches("2 successes / 0 failures / 0 errors.*policy.lua: ok", result.stdout)
+			assert_passes(here, commands)
 		end)
 	end
+
+	it("of a provider also passes with the guide's function in place of provider.json", function()
+		local here, commands = save_files "writing-a-provider"
+		finally(function() here:remove() end)
+		assert_passes(here, "mv cmdb.lua policy.lua\n" .. commands)
+	end)
 
 	it("of a systemd unit is the file that the packages ship", function()
 		assert.matches(assert(fs.read "examples/etcd.service"), fs.read "docs/guides/systemd-and-upstart.md", 1, true)

@@ -23,11 +23,10 @@ describe("docs/guides/templates.md", function()
 			assert.equal(text, fs.read(here:path(name)):sub(-#text))
 			count = count + 1
 		end
-		assert.equal(2, count)
+		assert.equal(1, count)
 	end)
 
 	it("has policies that pass check --strict", function()
-		workdir.run(here.dir, 0, "check", "--strict", here:write("minimal.lua", PAGE:match "```lua\n(return .-)```"))
 		here:write("bin/systemctl", "#!/bin/sh\n", "0755")
 		for format in ("systemd upstart lua"):gmatch "%S+" do
 			workdir.run(here.dir, 0, "check", "--strict", "policy.lua", "--set", "format=" .. format)
