@@ -5,6 +5,9 @@ local json = require "core.json"
 local world = require "spec.integration.world"
 
 local README = world.read "README.md"
+local READ_TOML = [[eval "$(python3 -c 'import shlex, tomllib
+for key, value in tomllib.load(open("etcd.toml", "rb"))["etcd"].items():
+	print("export", key + "=" + shlex.quote(value))')"]]
 
 local function replaced(text, pattern, replacement)
 	local result, count = text:gsub(pattern, function() return replacement end)
@@ -39,7 +42,7 @@ end
 describe("the README's first policy", function()
 	world.it("bootstraps a cluster from the env file, and restarts it from the custom template", function(w)
 		local page, runs = README:gsub("10%.0%.0%.", w.net .. "."), {}
-		local to_env, shown, to_shell = page:match "\n(etcd%-bootstrap run .-)```%s*```text\n(.-)%.%.%..-```sh\n(.-)```"
+		local to_env, shown, to_toml = page:match "\n(etcd%-bootstrap run .-)```%s*```text\n(.-)%.%.%..-```sh\n(.-)```"
 		local function start_all(command, read)
 			for index, name in ipairs { "a", "b", "c" } do
 				local node = w:machine(name, { address = w.net .. ".1" .. index })
@@ -57,7 +60,7 @@ describe("the README's first policy", function()
 		assert.matches(replaced(shown, "/var/lib/etcd", w:machine "a".data), runs.a:stdout(), 1, true)
 		for name in pairs(runs) do w:must_get(name, "k", "v") end
 		for name in pairs(runs) do w:kill(name) end
-		start_all(to_shell, ". ./etcd.sh")
+		start_all(to_toml, READ_TOML)
 		for name in pairs(runs) do w:must_get(name, "k", "v") end
 	end)
 end)
