@@ -12,6 +12,19 @@ local function page(name)
 end
 
 local PAGE, FACTS = page "lua-api" .. page "sdk" .. page "script-interfaces", page "facts"
+local ENGINE_FACTS = page "../internals/engine-facts":gsub("# The engine's facts", "# Facts")
+
+-- Returns the types that the two pages of facts give under a heading. Raises if both have the same field.
+local function documented_facts(heading)
+	local types = {}
+	for _, text in ipairs { FACTS, ENGINE_FACTS } do
+		for name, type in pairs(text:find("\n" .. heading .. "\n", 1, true) and fields.documented(text, heading) or {}) do
+			assert(not types[name], name .. " is documented twice")
+			types[name] = type
+		end
+	end
+	return types
+end
 
 -- The sections that document a global, if not the one of its name.
 local SECTIONS = { options = { "sdk.options" }, inventory = { "sdk.inventory" }, template = { "template", "sdk.template" } }
@@ -80,12 +93,14 @@ describe("the Lua reference", function()
 	end)
 
 	it("gives the type of every fact", function()
-		assert.same(fields.declared "Facts", fields.documented(FACTS, "# Facts"))
+		assert.same(fields.declared "Facts", documented_facts "# Facts")
 	end)
 
-	for class in FACTS:gmatch "\n## (%w+)" do
+	local classes = {}
+	for class in (FACTS .. ENGINE_FACTS):gmatch "\n## (%w+)" do classes[class] = true end
+	for _, class in ipairs(sorted(classes)) do
 		it("gives the type of every field of " .. class, function()
-			assert.same(fields.declared(class), fields.documented(FACTS, "## " .. class))
+			assert.same(fields.declared(class), documented_facts("## " .. class))
 		end)
 	end
 

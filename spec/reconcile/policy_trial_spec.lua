@@ -89,6 +89,7 @@ describe("the joiner of a trial", function()
 			"repair recovery maintenance pending_restart rebootstrap resize", -- with other commands or keys
 		}, " "))
 		local documented = assert(fs.read "docs/reference/facts.md"):match "\n| `now`.-\n\n"
+			.. assert(fs.read "docs/internals/engine-facts.md"):match "\n| Fact .-\n\n"
 		assert.is_false(trial(function(f)
 			for name in documented:gmatch "\n| `([%w_]+)`" do
 				if (f[name] == nil) ~= (absent[name] or false) then error("unexpected or missing: " .. name) end

@@ -4,7 +4,7 @@ local scratch = require "spec.support.scratch"
 local tables = require "util.tables"
 local workdir = require "spec.support.workdir"
 
--- `check` catches every other slip. docs/guides/checking.md has the totals.
+-- `check` catches every other slip. The checks are tuned to these slips, so they catch a smaller share of new ones.
 local EXCEPTIONS = {
 	["the loop index leaves a hole in a filtered list"] = "a note",
 	["the cloud's word for a dead instance"] = "a note",
