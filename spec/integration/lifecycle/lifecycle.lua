@@ -21,6 +21,7 @@ local lifecycle = {}
 ---@field rejoin string?  if nothing calls `run` at boot, the script that an operator runs after a lost disk
 ---@field check fun(node: table)?  waits for and checks further results of the first boot
 ---@field events string[]?  those after the first boot; by default lifecycle.FULL
+---@field own_events table<string, fun(life: table)>?  further events, which `events` can name
 
 lifecycle.FULL = { "reboot_one", "reboot_all", "lost_disk", "replacement" }
 lifecycle.REBOOT = { "reboot_all" }
@@ -178,7 +179,8 @@ function lifecycle.run(site, deployment)
 	for _, node in ipairs(deployment.check and life.nodes or {}) do deployment.check(node) end
 	verify(life, "the first boot")
 	for _, event in ipairs(deployment.events or lifecycle.FULL) do
-		events[event](life)
+		local happen = events[event] or deployment.own_events[event]
+		happen(life)
 		verify(life, event)
 	end
 end
