@@ -108,6 +108,7 @@ Resources:
             RuntimeDirectory=etcd
             EnvironmentFile=-/run/etcd/etcd.env
             ExecStartPre=/usr/bin/env etcd-bootstrap run --no-exec --output /run/etcd/etcd.env /etc/etcd-bootstrap.lua
+            ExecStartPre=/usr/bin/test -s /run/etcd/etcd.env
             ExecStart=/usr/bin/env PATH=/usr/bin:/usr/local/bin etcd
             ExecStartPost=/usr/bin/env etcd-bootstrap finish /etc/etcd-bootstrap.lua
             TimeoutStartSec=0
