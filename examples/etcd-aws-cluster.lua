@@ -2,7 +2,7 @@
 -- script (ETCD_CLIENT_SCHEME, ETCD_PEER_SCHEME, ETCD_CLIENT_PORT, ETCD_SERVER_PORT, PROXY_ASG, ASG_BY_TAG).
 --
 --	etcd-bootstrap run etcd-aws-cluster.lua >/run/etcd.env        # EnvironmentFile=, docker --env-file
---	eval "$(etcd-bootstrap run etcd-aws-cluster.lua | sed 's/^/export /')"
+--	variables=$(etcd-bootstrap run etcd-aws-cluster.lua) && exec env $variables etcd
 --	PROXY_ASG=etcd-group etcd-bootstrap run etcd-aws-cluster.lua -- -o /etc/sysconfig/etcd-peers
 --
 -- docs/guides/migration.md lists the differences and the volumes that a container needs.

@@ -116,14 +116,22 @@ ETCD_ADVERTISE_CLIENT_URLS=$url:2379 ETCD_LISTEN_CLIENT_URLS=$url:2379,http://12
 exec etcd
 ]]
 
--- Returns a test that starts a cluster with the script `old`, and then switches each node to the guide's file.
-local function migration(image, old, path, restart)
-	local guide = "guides/migration.md"
-	local deployment = { image = image, events = { "reboot_all", "lost_disk" } }
+local MIGRATION = "guides/migration.md"
+
+-- Returns the guide's file of settings, for the command in a tool's section with some further flags.
+local function settings_for(policy, more)
+	local flags = manual.block(MIGRATION, "run " .. policy):match " %-%- ([^\n]*)"
+	return (manual.file(MIGRATION, "/etc/etcd-bootstrap.env"):gsub("POLICY=%S+", "POLICY=" .. policy)
+		:gsub('FLAGS=%b""', ('FLAGS="%s %s"'):format(flags, more or "")))
+end
+
+-- Returns a test that starts a cluster with the script `manager.old`, and then switches each node as the guide says.
+local function migration(manager, settings)
+	local deployment = { image = manager.image, events = { "reboot_all", "lost_disk" } }
 	function deployment.check(node)
 		node:await "ready to serve client requests"
-		local output = node:run("export $(systemctl show-environment | grep ^AWS_)\n" .. manual.block(guide, " plan ")
-			.. manual.file(guide, path) .. manual.block(guide, restart))
+		local output = node:run("export $(systemctl show-environment | grep ^AWS_)\n" .. settings
+			.. manual.block(MIGRATION, " plan ") .. manager.switch)
 		assert.matches("start: etcd is already running on this node", output)
 		node:await '"member%-initialized":true'
 	end
@@ -131,18 +139,30 @@ local function migration(image, old, path, restart)
 		local group, members = c:group("etcd", { desired = 3 })[1].group, {}
 		for i, one in ipairs(c.moto:members(group)) do members[i] = ("%s=http://%s:2380"):format(one.id, one.address) end
 		deployment.setup = manual.save("/opt/old-etcd", OLD_ETCD:format(table.concat(members, ",")))
-			.. "chmod +x /opt/old-etcd\n" .. old
+			.. "chmod +x /opt/old-etcd\n" .. manager.old
 		return group
 	end, deployment)
 end
 
 cloud.describe("the migration guide takes over a cluster on AWS under", function(it)
 	local unit, job = "/etc/systemd/system/etcd.service", "/etc/init/etcd.conf"
+	local systemd = {
+		old = "systemctl unmask etcd\n" .. manual.save(unit, "[Service]\nExecStart=/opt/old-etcd\n")
+			.. "systemctl daemon-reload; systemctl start etcd",
+		switch = manual.block(MIGRATION, "systemctl stop"),
+	}
+	local upstart = {
+		image = manual.UPSTART, old = manual.save(job, "exec /opt/old-etcd\n") .. "initctl start etcd",
+		switch = manual.file("guides/systemd-and-upstart.md", job) .. manual.block(MIGRATION, "initctl stop"),
+	}
 
-	it("systemd", migration(manual.DEB,
-		"systemctl unmask etcd\n" .. manual.save(unit, "[Service]\nExecStart=/opt/old-etcd\n")
-			.. "systemctl daemon-reload; systemctl start etcd", unit, "systemctl stop"))
+	it("systemd, from sky-uk's tool", migration(systemd, manual.file(MIGRATION, "/etc/etcd-bootstrap.env")))
 
-	it("upstart", migration(manual.UPSTART,
-		manual.save(job, "exec /opt/old-etcd\n") .. "initctl start etcd", job, "initctl stop"))
+	it("systemd, from etcd-aws-cluster without -o",
+		migration(systemd, (settings_for "etcd-aws-cluster.lua":gsub("%-o %S+ ", ""))))
+
+	it("systemd, from etcd-discovery",
+		migration(systemd, settings_for("etcd-discovery.lua", "-private-addresses -private-hostnames=false")))
+
+	it("upstart, from etcd-aws-cluster", migration(upstart, settings_for "etcd-aws-cluster.lua"))
 end)
