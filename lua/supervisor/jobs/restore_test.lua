@@ -98,6 +98,28 @@ function restore_test:test(cluster_id)
 	self.record = self.unsaved
 end
 
+---(waits) Records a test and starts it. The worker does both: a reload cancels the step, and a test that was recorded
+---but not started would wait for RETRY.
+---@private
+---@param via Via
+---@param key string
+---@param record RestoreTestRecord
+---@return boolean, string?  false if the write failed
+function restore_test:begin(via, key, record)
+	local written, held, problem = task.event(), false, nil ---@type Event, boolean?, string?
+	self.testing:start(function()
+		do
+			local _ <close> = setmetatable({}, { __close = function() written:set() end })
+			held, problem = lease.write(self.services.coordinator.seat, via, key, record)
+		end
+		if not held then return end
+		self.tested = true
+		self:test(record.cluster_id)
+	end)
+	written:wait()
+	return held ~= nil, problem
+end
+
 ---Saves this node's result, reads the key, and starts a test if one is due.
 ---@private
 ---@return any, string?
@@ -118,12 +140,7 @@ function restore_test:advance(f, interval)
 	local may_test = not self.testing.task and seat.backup and services.coordinator:held()
 	if not may_test or not is_due(record, interval, self.tested) then return true end
 	record.started = math.floor(task.time())
-	local held, problem = lease.write(seat, via, key, record)
-	if held then
-		self.tested = true
-		self.testing:start(self.test, self, id)
-	end
-	return held ~= nil, problem
+	return self:begin(via, key, record)
 end
 
 function restore_test:step(f)
