@@ -2,7 +2,8 @@
 --
 -- Invariant: data is only renamed, never deleted, and only while etcd is stopped here, every other member is a running
 -- voter, and a majority of the voters has just shown the same hash. The safety gate checks that; see src/gate/repair.c.
--- An etcd that could not start again is stopped only under the lock, since a later refusal cannot bring it back.
+-- An etcd that could not start again, whatever else is wrong with it, is stopped only under the lock and if the node
+-- could rejoin, since a later refusal cannot bring it back. An override lifts only the gate's rule of that name.
 --
 -- The caller runs `review`, takes the operation lock, calls `hand_over`, stops etcd and calls `move`. The node is then
 -- empty and joins like any node that lost its disk. `conclude` clears the alarm. The move is the only step that commits
@@ -20,6 +21,7 @@ local comparison = require "reconcile.observe.comparison"
 local disruption = require "operations.disruption"
 local etcd_version = require "etcd.version"
 local gateway = require "etcd.gateway"
+local guarded = require "util.guarded"
 local installer = require "etcd.storage.installer"
 local live_damage = require "report.live_damage"
 local maintenance = require "config.maintenance"
@@ -45,7 +47,7 @@ local WAS_AHEAD = "this node's database was ahead of the other members at an ear
 ---@field cause "damaged"|"outvoted"|"alarm"|"operator"
 ---@field reason string
 ---@field stopped boolean?  etcd was running, and is stopped for this repair
----@field irreversible boolean?  etcd serves the right data, but could not start again
+---@field irreversible boolean?  etcd is running, but could not start again
 ---@field unanimous boolean?  the data only differs from some member's, so all the others must agree
 ---@field manual boolean?  an operator asked, so policies.rules.repair is not consulted
 
@@ -108,13 +110,13 @@ end
 function repair.needed(run, f)
 	local data, running = f.data_dir, f.me.running ~= nil
 	local member = (data.state == "member" or data.state == "damaged" and running) and repair.member(f)
+	local request = repair.damaged(run, f) or { stopped = running }
 	if member and clusters.divergence(member, f.probes) == "outvoted" then
-		return { cause = "outvoted", reason = "the local data differs from the majority's", stopped = running }
+		request.cause, request.reason = "outvoted", "the local data differs from the majority's"
+	elseif member and clusters.has_alarm(f.cluster, "CORRUPT", member.id) then
+		request.cause, request.reason = "alarm", "alarm CORRUPT names the local member"
 	end
-	if member and clusters.has_alarm(f.cluster, "CORRUPT", member.id) then
-		return { cause = "alarm", reason = "alarm CORRUPT names the local member", stopped = running }
-	end
-	return repair.damaged(run, f)
+	return request.cause and request
 end
 
 ---@param state State
@@ -213,11 +215,23 @@ local function unfit_change(run, f)
 		:format(running, installed or "unknown")
 end
 
+---(waits) Returns why the local member must stay in service. That it is outvoted is no reason: the repair ends that.
+---@param run Run
+---@param f Facts
+---@return string?
+local function obstacle_to_stop(run, f)
+	local own, view = own_id(f), guarded.copy(f)
+	for _, probe in pairs(view.probes) do
+		if probe.member_id == own then probe.outvoted = nil end
+	end
+	return (disruption.obstacle(run, view, "a repair", own))
+end
+
 -- Returns why no new member could take the place of the running one. Any of the others may have to send it a snapshot,
 -- which some versions cannot do once their database file is deleted.
 local function obstacle_to_rejoin(run, f)
 	local own = own_id(f)
-	local obstacle = disruption.obstacle(run, f, "a repair", own) or unfit_change(run, f)
+	local obstacle = obstacle_to_stop(run, f) or unfit_change(run, f)
 		or restart_check.obstacle(run.configured or run.policy, run.state, f, { except = "cannot-restart" })
 	if obstacle then return obstacle end
 	for _, member in ipairs(f.cluster.members) do
@@ -239,7 +253,7 @@ function repair.review(run, f, request)
 	if decision.action ~= "repair" then return decision end
 	local _, refusal = authorize(run, f, request, true)
 	refusal = refusal or request.unanimous and doubt_about_others(run, f)
-		or request.irreversible and not run.overrides["one-repair"] and obstacle_to_rejoin(run, f) or nil
+		or request.irreversible and obstacle_to_rejoin(run, f) or nil
 	return refusal and plan.wait(refusal, { cause = f.paused and "paused" or nil }) or decision
 end
 
@@ -253,8 +267,8 @@ end
 ---@return string? obstacle  why etcd must not be stopped
 function repair.hand_over(run, f, request, lock)
 	local obstacle = disruption.step_down(run, f, own_id(f), "before the repair")
-	if obstacle or not request.irreversible or run.overrides["one-repair"] then return obstacle end
-	return disruption.obstacle(run, reprobe(run, f), "a repair", own_id(f)) -- hashing may have taken minutes
+	if obstacle or not request.irreversible then return obstacle end
+	return obstacle_to_stop(run, reprobe(run, f)) -- hashing may have taken minutes
 		or not lock:may_start() and "the cluster-wide maintenance lock has expired" or nil
 end
 

@@ -18,6 +18,7 @@ describe("the review of a repair", function()
 		for _, probe in pairs(f.probes) do probe.version = "3.6.16" end
 		f.me.etcd_version = model.version
 		local run = supervisor.services { etcd = { version = model.version } }.run
+		run.overrides = model.overrides or {}
 		return repair.review(run, f, { manual = true, reason = "go ahead", [kind] = true }).reason
 	end
 
@@ -25,6 +26,7 @@ describe("the review of a repair", function()
 		assert.equal("go ahead", review("irreversible", {}))
 		for _, fault in ipairs { "partition", "host", "snapshot" } do
 			assert.equal(fault, review("irreversible", { [fault] = fault }))
+			assert.equal(fault, review("irreversible", { [fault] = fault, overrides = { ["one-repair"] = true } }))
 			assert.equal("go ahead", review("stopped", { [fault] = fault }))
 		end
 	end)
@@ -40,4 +42,33 @@ describe("the review of a repair", function()
 		assert.matches("different etcd versions", review("unanimous", { version = "3.6.1" }))
 		assert.matches("copied", review("unanimous", { copied = true }))
 	end)
+end)
+
+describe("a running member with wrong data", function()
+	local function observe(cause, damage, others)
+		local f, ids = fragmented("b", { c = others })
+		f.data_dir.member_id, f.me.running = ids.b, { member_id = ids.b }
+		f.cluster.alarms = { cause == "alarm" and { alarm = "CORRUPT", member_id = ids.b } or nil }
+		for _, probe in pairs(f.probes) do probe.outvoted = cause == "outvoted" and probe.member_id == ids.b or nil end
+		local repair = fresh("operations.repair", {
+			["report.live_damage"] = { find = function() return damage end },
+			["reconcile.observe.reprobe"] = function() return f end,
+		})
+		local run = supervisor.services {}.run
+		run.overrides["one-repair"] = true
+		local request = repair.needed(run, f)
+		return request, function(held) return repair.hand_over(run, f, request, { may_start = function() return held end }) end
+	end
+
+	for _, cause in ipairs { "outvoted", "alarm" } do
+		it("needs the lock and every other voter if it also lacks a file: " .. cause, function()
+			assert.is_falsy(observe(cause).irreversible)
+			local request, hand_over = observe(cause, { why = "no segment" })
+			assert.same({ cause, true }, { request.cause, request.irreversible })
+			assert.is_nil(hand_over(true))
+			assert.matches("lock has expired", hand_over(false))
+			hand_over = select(2, observe(cause, { why = "no segment" }, { verdict = "no-quorum" }))
+			assert.matches("member c .* is unhealthy", hand_over(true))
+		end)
+	end
 end)

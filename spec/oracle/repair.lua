@@ -23,6 +23,8 @@ local OWN = {
 	{ disk = "member", running = true, named = true },
 	{ disk = "member", cause = "outvoted", stopped = true },
 	{ disk = "member", running = true, cause = "damaged", irreversible = true },
+	{ disk = "member", running = true, outvoted = true, irreversible = true },
+	{ disk = "member", running = true, named = true, irreversible = true },
 	{ disk = "member", cause = "outvoted", unanimous = true },
 	{ disk = "member", harm = "intact data is moved" },
 	{ disk = "member", running = true, cause = "operator", harm = "intact data is moved" },

@@ -290,7 +290,7 @@ struct view {
 		uint64_t cluster;  /* that damaged data belongs to, or 0 */
 		const char *cause; /* why the caller holds the data to be wrong, or NULL */
 		bool stopped;      /* etcd was running, and is stopped for this repair */
-		bool irreversible; /* etcd serves the right data, but could not start again */
+		bool irreversible; /* etcd is running, but could not start again */
 		bool unanimous;    /* the data is only known to differ from some member's */
 		bool preliminary;  /* etcd may still be running */
 		double spare;      /* bytes that stay free after the copy */

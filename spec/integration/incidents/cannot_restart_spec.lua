@@ -1,25 +1,33 @@
 -- Members whose WAL segments are deleted while they run.
 --
--- Invariant: such a member is stopped only to be rebuilt, after a backup, and while both other members serve. No
--- acknowledged write is lost, and no intact member is rebuilt. SEEDS="4 5" runs other random sequences.
+-- Invariant: whatever else is wrong with its data, such a member is stopped only to be rebuilt: after a backup, without
+-- an alarm, and while it could rejoin. No override lifts the last condition. No acknowledged write is lost, and no
+-- intact member is rebuilt. SEEDS="7 8" runs other random sequences; 20 in a row meet each obstacle with each fault.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local cluster = require "spec.integration.cluster"
 local damage = require "spec.integration.damage"
 local fs = require "core.fs"
+local history = require "spec.integration.history"
 local kept = require "spec.integration.kept"
 local maintained = require "spec.integration.maintained"
 local tables = require "util.tables"
 local world = require "spec.integration.world"
 
 local NAMES = maintained.NAMES
+local VALUE = "victim-value"
 
 local function segments(w, name)
 	return damage.files(w:machine(name).data .. "/member/wal", "wal")
 end
 
+local function install(w, version)
+	world.succeed("sh", "-c", 'ln -sf "$(command -v "$0")" "$1"', assert(cluster.binary(version)), w.root .. "/etcd")
+end
+
 local function start(w, version, settings)
-	w.policy.exec = ("{ %q, '--logger=zap' }"):format(assert(cluster.binary(version)))
+	install(w, version)
+	w.policy.exec = ("{ %q, '--logger=zap' }"):format(w.root .. "/etcd")
 	w.policy.backup = ("{ to = directory { path = %q }, every = '1h', before_change = false }"):format(w.root .. "/store/backups")
 	maintained.start(w, settings)
 	local pids = {}
@@ -47,14 +55,39 @@ end
 
 local DELETIONS = { { 1 }, { 2 }, { 1, 2 } }
 
--- Each begins a condition under which no member may stop. It returns what the job then reports, and how to end it.
+local OVERRIDES = { "repair-needed", "agreement", "survivors" }
+
+-- Restarts b with a wrong value, which only a hash shows.
+local function falsify(w, pids, exec)
+	w:must_put("a", "victim", VALUE)
+	w:must_get("b", "victim", VALUE)
+	w:stop "b"
+	damage.change_value(w:machine "b".data, VALUE)
+	local run = kept.keep(w, "b", { exec = exec,
+		keep = ("{ interval = 0.5, restart = { 0.2, 2 }, listen = '%s:2382', repair = true, verify = '2s' }")
+			:format(w:address "b") })
+	if exec then return run:says("found data inconsistency", 60) end
+	run:says("waiting to repair", 60)
+	pids.b = kept.child(w, "b")
+end
+
+-- What else is wrong with b. The initial corruption check of etcd 3.6 needs no Raft snapshot.
+local FAULTS = {
+	{ name = "no other fault" },
+	{ name = "an outvoted member", begin = falsify },
+	{ name = "a CORRUPT alarm", alarm = true },
+	{ name = "an outvoted member and a CORRUPT alarm", begin = falsify, alarm = true },
+	{ name = "a failed corruption check", version = "3.6", down = true, begin = function(w, pids)
+		falsify(w, pids, ("{ %q, '--feature-gates=InitialCorruptCheck=true' }"):format(cluster.binary "3.6"))
+	end },
+}
+
+-- Each begins a condition under which no member may stop. It returns what the job then reports, how to end it, and
+-- whether it keeps a new member from joining.
 local OBSTACLES = {
 	function(w)
-		local function alarm(action)
-			assert(cluster.change(w:client "a", "/v3/maintenance/alarm", { action = action, alarm = "NOSPACE" }))
-		end
-		alarm "ACTIVATE"
-		return "alarm", function() alarm "DEACTIVATE" end
+		history.alarm(w, "c", "ACTIVATE", "NOSPACE")
+		return "alarm", function() history.alarm(w, "c", "DEACTIVATE", "NOSPACE") end
 	end,
 	function(w)
 		assert(os.rename(w.root .. "/store", w.root .. "/away"))
@@ -63,15 +96,20 @@ local OBSTACLES = {
 	end,
 	function(_, pids)
 		kept.kill(pids.c, "STOP")
-		return "", function() kept.kill(pids.c, "CONT") end
+		return "", function() kept.kill(pids.c, "CONT") end, true
+	end,
+	function(w, _, version)
+		install(w, version == "3.7" and "3.6" or "3." .. tonumber(version:sub(3)) + 1) -- the gate accepts the next one
+		return "version", function() install(w, version) end, true
 	end,
 }
 
 local function await_refusal(w, name, text)
 	world.wait(function()
+		assert.not_matches("stopping etcd to repair", w:machine(name).run:log())
 		local job = tables.find(assert(kept.status(w, name)).supervise.jobs, "name", "repair")
-		return job.condition == "waiting" and job.detail:find(text, 1, true), job.detail
-	end, 30, name .. " postpones its repair")
+		return job.condition == "waiting" and not job.detail:find "paused" and job.detail:find(text, 1, true), job.detail
+	end, 60, name .. " postpones its repair")
 end
 
 local function await_repairs(w, victims, pids, earlier_backups)
@@ -85,27 +123,48 @@ local function await_repairs(w, victims, pids, earlier_backups)
 end
 
 describe("a member that could not restart", function()
-	for seed in (os.getenv "SEEDS" or "1 2 3"):gmatch "%d+" do
-		world.it("is rebuilt after a backup and in its turn, with seed " .. seed, function(w)
+	for seed in (os.getenv "SEEDS" or "1 2 3 4 15"):gmatch "%d+" do
+		local fault, obstacle = FAULTS[seed % #FAULTS + 1], OBSTACLES[seed % #OBSTACLES + 1]
+		world.it(("is rebuilt after a backup and in its turn, with %s and seed %d"):format(fault.name, seed), function(w)
 			math.randomseed(tonumber(seed))
 			local victims, deletions = { table.unpack(NAMES, 1, math.min(3, math.random(2, 5))) }, {}
 			for _, name in ipairs(victims) do deletions[name] = DELETIONS[math.random(#DELETIONS)] end
-			local pids = start(w, "3." .. math.random(4, 7), "repair = true")
-			local earlier_backups = backups(w)
+			local version, override = fault.version or "3." .. math.random(4, 7), OVERRIDES[math.random(#OVERRIDES)]
+			local pids = start(w, version, "repair = true")
+			local earlier_backups = backups(w) - (fault.down and 1 or 0) -- a member that is down needs none
+			assert.equal(0, command(w, "b", "pause", {})) -- until it has all of its faults
+			if fault.begin then fault.begin(w, pids) end
 			maintained.while_writing(w, function()
-				local text, lift = OBSTACLES[seed % #OBSTACLES + 1](w, pids)
+				if fault.alarm then history.alarm(w, "b", "ACTIVATE", "CORRUPT") end
+				local text, lift, prevents_join = obstacle(w, pids, version)
 				for name, positions in pairs(deletions) do
 					local paths = segments(w, name)
-					for _, i in ipairs(positions) do assert(os.remove(paths[i])) end
+					for _, i in ipairs(fault.down and name == "b" and {} or positions) do assert(os.remove(paths[i])) end
 				end
-				for _, name in ipairs { "a", "b" } do await_refusal(w, name, text) end
-				for name, pid in pairs(pids) do assert.equal(pid, kept.child(w, name)) end
+				await_refusal(w, "a", (fault.begin or fault.alarm) and "" or text)
+				if not fault.down then
+					world.wait(function() return finding(w, "b") end, 90, "b has noticed the deletion")
+					assert.equal(0, command(w, "b", "resume", {}))
+					await_refusal(w, "b", fault.alarm and "" or text)
+				end
+				if prevents_join then
+					local status, output = command(w, fault.down and "a" or "b", "repair",
+						{ "--yes", "--override", "one-repair", "--override", override })
+					assert.equal(4, status, output)
+				end
+				for _, name in ipairs(fault.down and { "a", "c" } or NAMES) do assert.equal(pids[name], kept.child(w, name)) end
 				lift()
+				if fault.down then assert.equal(0, command(w, "b", "resume", {})) end
+				if fault.alarm then
+					await_refusal(w, "b", "clear the alarm")
+					history.alarm(w, "b", "DEACTIVATE", "CORRUPT")
+				end
 				await_repairs(w, victims, pids, earlier_backups)
 			end)
 			for _, name in ipairs(NAMES) do
 				assert.equal(deletions[name] and 1 or 0, #w:asides(name))
 				assert.is_nil(finding(w, name))
+				if fault.begin then world.invariant(assert.equal, VALUE, w:get(name, "victim")) end
 			end
 		end)
 	end
