@@ -52,7 +52,8 @@ UNIT  = $(DESTDIR)$(PREFIX)/lib/systemd/system/etcd-bootstrap.service
 SCRIPTS = $(filter $(patsubst %,lua/%/%,policies providers registrars stores templates),$(MODULES)) \
           $(wildcard lua/sdk/*.lua)
 PAGES = README.md CHANGELOG.md CONTRIBUTING.md LICENSE SECURITY.md \
-        $(shell find docs examples -name '.*' -prune -o -type f ! -name '*.tfstate*' ! -name '*.tfvars' -print)
+        $(shell find docs examples \( -name '.*' -o -name pki \) -prune -o -type f \
+                ! -name '*.tfstate*' ! -name '*.tfvars' ! -name '*.deb' -print)
 
 lint: ## check the C sources with CC, treating warnings as errors
 	@$(CC) $(filter-out -MMD -MP,$(OWN_CFLAGS)) -Wno-overlength-strings $(CPPFLAGS) $(CFLAGS) -Werror -fsyntax-only \

@@ -1,0 +1,8 @@
+---
+# Fewer than three voters cannot spare one, so their gate never opens.
+- name: Wait until the cluster is healthy
+  ansible.builtin.command: >-
+    etcd-bootstrap finish --timeout {{ etcd_bootstrap_timeout | quote }}
+    {{ '--gate' if (etcd_bootstrap_staying + etcd_bootstrap_leaving) | length >= 3 else '' }}
+  changed_when: false
+  when: etcd_bootstrap_stays
