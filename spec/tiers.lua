@@ -126,8 +126,8 @@ return {
 	{
 		name = "lifecycle",
 		about = "every shipped unit, job and user data on whole nodes, through reboots, a lost disk and a replacement",
-		needs = { deps = { "lifecycle" }, debian = { "13 --bootable" }, go = { "metadata-mock" }, python = { "moto" },
-			conda = { "opentofu" }, make = { "deb", "tar" } },
+		needs = { deps = { "lifecycle" }, debian = { "13 --bootable" }, go = { "metadata-mock" },
+			python = { "moto", "ansible" }, conda = { "opentofu" }, make = { "deb", "tar" } },
 		sources = { "tools/packaging/", "tools/debian", "examples/", "lua/templates/", "lua/sdk/template.lua", "lua/launch/",
 			"lua/util/template/", "docs/guides/", "docs/reference/supervisor.md", "spec/integration/lifecycle/" },
 		specs = { "integration/lifecycle/" },

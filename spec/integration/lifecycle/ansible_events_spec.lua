@@ -1,0 +1,159 @@
+-- The Ansible role on a running cluster of three to five hosts. SEED chooses the order of the events and their hosts.
+-- After each event, the hosts are the voters of one cluster with every acknowledged write, and list exactly each other.
+-- No two services were ever stopped together.
+-- SPDX-License-Identifier: MIT
+local ansible = require "spec.integration.lifecycle.ansible"
+local world = require "spec.integration.world"
+
+local SHORT = "-e etcd_bootstrap_timeout=30s"
+local UNREACHABLE, FAILED = 4, 2 -- exit statuses of ansible-playbook
+
+-- Returns a random host, and the others.
+local function choose(hosts)
+	local others = { table.unpack(hosts) }
+	return table.remove(others, math.random(#others)), others
+end
+
+local function launch(control, hosts)
+	local name = "etcd" .. #control.site
+	control:launch(name)
+	return { name, table.unpack(hosts) }
+end
+
+local function play_without_stops(control, hosts, ...)
+	local arguments, output = { ... }, nil
+	local stopped = control:stopped_by(hosts, function() output = control:play(table.unpack(arguments)) end)
+	world.invariant(assert.same, {}, stopped)
+	return output
+end
+
+-- Returns the new setting, as in etcd's environment.
+local function change_policy(control)
+	local count = math.random(10000, 99999)
+	control.extra = ('ETCD_SNAPSHOT_COUNT = "%d",'):format(count)
+	control:template(control.extra)
+	return "ETCD_SNAPSHOT_COUNT=" .. count
+end
+
+local function assert_applied(control, hosts, setting)
+	for _, name in ipairs(hosts) do
+		assert.matches(setting, control.node[name]:run "cat /proc/$(pidof etcd)/environ", 1, true)
+	end
+end
+
+-- Each event returns the hosts if it changes them.
+local events = {}
+
+function events.package(control, hosts)
+	world.succeed("sh", "-ec", [[cd "$0"; dpkg-deb -R etcd-bootstrap.deb tree; touch tree/usr/share/etcd-bootstrap/rebuilt
+		dpkg-deb -Znone -b tree etcd-bootstrap.deb; rm -r tree]], control.dir)
+	assert.same(hosts, control:stopped_by(hosts, function() control:play() end))
+	for _, name in ipairs(hosts) do control.node[name]:run "test -e /usr/share/etcd-bootstrap/rebuilt" end
+	assert.is_true(control:assert_took_turns(hosts) >= #hosts)
+end
+
+function events.interrupted_policy(control, hosts)
+	local setting, victim = change_policy(control), control.node[choose(hosts)]
+	local run = control:start()
+	world.wait(function()
+		assert.is_nil(run.done, run:stdout():sub(-3000))
+		return world.read(victim.disk .. "/etc/etcd-bootstrap.lua"):find(control.extra, 1, true)
+	end, 300, "the new policy")
+	run:kill "KILL"
+	run:exit()
+	control:play()
+	assert_applied(control, hosts, setting)
+end
+
+function events.wrong_policies(control, hosts)
+	control:template 'ETCD_SNAPSHOT_CONT = "1",'
+	assert.matches("--strict allows none", play_without_stops(control, hosts, "", FAILED), 1, true)
+	for _, name in ipairs(hosts) do control.node[name]:run "! grep _CONT /etc/etcd-bootstrap.lua" end
+
+	control:template 'ETCD_HEARTBEAT_INTERVAL = "900",' -- only etcd rejects this
+	local stopped = control:stopped_by(hosts, function()
+		for _ = 1, 2 do control:play(SHORT, FAILED) end
+	end)
+	world.invariant(assert.same, { hosts[1] }, stopped)
+	control:template(control.extra)
+	play_without_stops(control, { table.unpack(hosts, 2) })
+end
+
+function events.outage(control, hosts)
+	local down, others = choose(hosts)
+	local extra = control.extra
+	control:power_off(down)
+	change_policy(control)
+	assert.matches("not safe to replace the next node", play_without_stops(control, others, SHORT, UNREACHABLE))
+	control.extra = extra
+	control:template(extra)
+	control:inventory(others)
+	local output = play_without_stops(control, others)
+	ansible.assert_unchanged(output)
+	assert.matches(ansible.address(down) .. " is not in the inventory", output, 1, true)
+	control:power_on(down)
+	control.node[down]:run "etcd-bootstrap finish --gate"
+end
+
+function events.reinstall(control, hosts)
+	local name, others = choose(hosts)
+	control:reinstall(name)
+	control:inventory { name, others[1] }
+	play_without_stops(control, others, "--limit " .. name)
+end
+
+function events.grow_and_shrink(control, hosts)
+	local five = launch(control, launch(control, hosts))
+	control:inventory(five)
+	play_without_stops(control, hosts, ("--limit %s,%s"):format(five[1], five[2]))
+	control:verify(five)
+
+	local first, four = choose(five)
+	local second, three = choose(four)
+	local removal = ("-e etcd_bootstrap_remove=%s,%s"):format(first, second)
+	play_without_stops(control, three, removal)
+	ansible.assert_unchanged(control:play(removal))
+	for _, name in ipairs { first, second } do
+		control.node[name]:run "! systemctl is-enabled etcd-bootstrap && ! pidof etcd && test -d /var/lib/etcd/member"
+		control:power_off(name)
+	end
+	return three
+end
+
+function events.replace_dead(control, hosts)
+	local dead, others = choose(hosts)
+	control:power_off(dead)
+	local new = launch(control, others)
+	control:inventory(new)
+	play_without_stops(control, others, "-e etcd_bootstrap_remove=" .. ansible.address(dead))
+	return new
+end
+
+-- EVENTS="outage package" replays a sequence.
+local function sequence()
+	local names = {}
+	for name in (os.getenv "EVENTS" or ""):gmatch "%S+" do table.insert(names, name) end
+	if names[1] then return names end
+	for name in pairs(events) do table.insert(names, name) end
+	table.sort(names)
+	for i = 2, #names do table.insert(names, math.random(i), table.remove(names, i)) end
+	return names
+end
+
+describe("the Ansible role", function()
+	ansible.it("keeps the cluster through changes, mistakes and failures in any order", function(control)
+		local hosts = { "etcd1", "etcd2", "etcd3" }
+		control:launch(table.unpack(hosts))
+		change_policy(control)
+		control:play()
+		control:verify(hosts)
+		for _, name in ipairs(sequence()) do
+			print(("%s on %s"):format(name, table.concat(hosts, " ")))
+			hosts = events[name](control, hosts) or hosts
+			control:inventory(hosts)
+			control:verify(hosts)
+			control:assert_took_turns(hosts)
+		end
+		ansible.assert_unchanged(control:play())
+	end)
+end)
