@@ -98,7 +98,7 @@ function modules.note_hidden(used, searched)
 	for _, path in ipairs(searched) do
 		local stat = passed and fs.stat(path, { follow = true })
 		if stat and stat.type == "file" and file_paths.identity(path) ~= file_paths.identity(used) then
-			local note = ("using %s, which hides %s because it comes first in the search order"):format(used, path)
+			local note = ("using %s, which hides %s"):format(used, path)
 			if not noted[note] then log.info(note) end
 			noted[note] = true
 		end
