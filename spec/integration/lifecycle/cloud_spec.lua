@@ -120,7 +120,7 @@ local MIGRATION = "guides/migration.md"
 
 -- Returns the guide's file of settings, for the command in a tool's section with some further flags.
 local function settings_for(policy, more)
-	local flags = manual.block(MIGRATION, "run " .. policy):match " %-%- ([^\n]*)"
+	local flags = manual.block(MIGRATION, "run " .. policy):match " (%-%- [^\n]*)"
 	return (manual.file(MIGRATION, "/etc/etcd-bootstrap.env"):gsub("POLICY=%S+", "POLICY=" .. policy)
 		:gsub('FLAGS=%b""', ('FLAGS="%s %s"'):format(flags, more or "")))
 end
