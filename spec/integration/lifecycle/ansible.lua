@@ -86,7 +86,7 @@ end
 
 ---Uses a copy of the role's template, with these further entries of etcd.extra, and a short grace period.
 function Control:template(extra)
-	local text = world.read "examples/ansible/roles/etcd_bootstrap/templates/etcd-bootstrap.lua.j2"
+	local text = world.read "examples/ansible/roles/etcd_bootstrap/templates/default.lua.j2"
 		:gsub("extra = {", ("%%0 --[[ %s ]] %s"):format(ansible.SECRET, extra))
 		:gsub("keep = {", "decide = steady { evict_after = 1 }, %0 interval = 2,")
 	world.write(self.dir .. "/own.lua.j2", text)

@@ -115,6 +115,7 @@ function events.grow_and_shrink(control, hosts)
 	ansible.assert_unchanged(control:play(removal))
 	for _, name in ipairs { first, second } do
 		control.node[name]:run "! systemctl is-enabled etcd-bootstrap && ! pidof etcd && test -d /var/lib/etcd/member"
+		control.node[name]:run "test ! -e /etc/etcd/nodes.json"
 		control:power_off(name)
 	end
 	return three

@@ -36,10 +36,22 @@ describe("the Ansible role", function()
 		assert.same({}, control:stopped_by(hosts, function()
 			ansible.assert_unchanged(control:play())
 			ansible.assert_unchanged(control:play "--check --limit etcd1")
-			assert.matches("changed=1", control:play "--check --limit etcd1 -e etcd_bootstrap_token=other")
+			assert.matches("The service would restart", control:play "--check --limit etcd1 -e etcd_bootstrap_token=other")
 			assert.matches("The cluster exists", control:play("-e etcd_bootstrap_pki=$PWD/lost", 2))
 			assert.matches("a host that stays", control:play("-e etcd_bootstrap_remove=etcd1,etcd2,etcd3", 2))
 			assert.matches("To remove etcd3, include it", control:play("-e etcd_bootstrap_remove=etcd3 --limit etcd1", 2))
+			assert.matches("ectd3 is neither", control:play("-e etcd_bootstrap_remove=ectd3", 2))
+
+			control:inventory { "etcd1", "etcd2" }
+			assert.matches("10.0.0.13 is still a member", control:play("-e etcd_bootstrap_remove=10.0.0.13", 2))
+			control:inventory(hosts)
+			node.etcd2:run "echo damaged >/etc/etcd/nodes.json"
+			assert.matches("Cannot read /etc/etcd/nodes.json on etcd2", control:play("", 2))
+			node.etcd2:run "rm /etc/etcd/nodes.json"
+			control:play()
+
+			assert.matches("does not match", control:play("--limit etcd1 -e etcd_bootstrap_key=pki/client.key", 2))
+			assert.equal(world.read(control.dir .. "/pki/10.0.0.11.key"), node.etcd1:run "cat /etc/etcd/pki/node.key")
 		end))
 		control:verify(hosts)
 	end)
@@ -56,12 +68,23 @@ describe("the Ansible role", function()
 		control:play()
 		control:verify { "etcd1" }
 
+		control:inventory { "etcd2" }
+		assert.matches("would create an empty one", control:play("", 2))
 		control:inventory(hosts)
+		control.node.etcd1:run "systemctl stop etcd-bootstrap"
+		assert.matches("nothing can be removed", control:play("-e etcd_bootstrap_remove=etcd1", 2))
+		control.node.etcd1:run "systemctl start etcd-bootstrap"
 		control.node.etcd2:run [[mkdir /etc/etcd; echo '["10.0.0.12"]' >/etc/etcd/nodes.json]]
 		assert.matches("belong to different clusters", control:play("", 2))
 		control.node.etcd2:run "rm -r /etc/etcd"
 		control:template 'ETCD_SNAPSHOT_COUNT = "5000",'
 		assert.same({ "etcd1" }, control:stopped_by({ "etcd1" }, function() control:play() end))
+		control:verify(hosts)
+
+		control:template "{{1,2},{3}}"
+		control:play("", 2)
+		control:template 'ETCD_QUOTA_BACKEND_BYTES = "8192",' -- the supervisor keeps the previous quota
+		assert.same({ "etcd1" }, control:stopped_by(hosts, function() control:play("", 2) end))
 		control:verify(hosts)
 	end)
 end)

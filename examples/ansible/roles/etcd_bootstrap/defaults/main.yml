@@ -13,7 +13,7 @@ etcd_bootstrap_address: "{{ ansible_host | default(inventory_hostname) }}"
 etcd_bootstrap_remove: []
 
 # The Jinja template of the policy.
-etcd_bootstrap_template: etcd-bootstrap.lua.j2
+etcd_bootstrap_template: default.lua.j2
 
 # A directory on shared storage for hourly backups. Without one, the role's own template takes no backups.
 etcd_bootstrap_backup_directory: ""
@@ -38,3 +38,8 @@ etcd_bootstrap_cert_names: []
 
 # How long to wait for the cluster at each step.
 etcd_bootstrap_timeout: 10m
+
+# A file on the control machine that records that the cluster was created. It keeps an inventory of only bare hosts
+# from creating another.
+etcd_bootstrap_created: >-
+  {{ etcd_bootstrap_pki }}/{{ etcd_bootstrap_token | default(etcd_bootstrap_group) | replace('/', '_') }}.created

@@ -5,14 +5,14 @@
   check_mode: "{{ etcd_bootstrap_dry_run }}"
   block:
     # A dry run cannot install the Python library that this module needs.
-    - name: Install etcd
+    - name: Compare or install etcd
       ansible.builtin.apt:
         name: "{{ etcd_bootstrap_etcd_packages }}"
         update_cache: "{{ not etcd_bootstrap_dry_run }}"
       register: etcd_bootstrap_etcd_result
       when: etcd_bootstrap_etcd_packages | length > 0 and (etcd_bootstrap_host.has_package or not etcd_bootstrap_dry_run)
 
-    - name: Copy the package
+    - name: Compare or copy the package
       ansible.builtin.copy:
         src: "{{ etcd_bootstrap_package }}"
         dest: "{{ etcd_bootstrap_deb }}"
@@ -21,10 +21,10 @@
       diff: false
 
     # With --check, the missing certificates have not been created.
-    - name: Copy the certificates and the key
+    - name: Compare or stage the certificates and the key
       ansible.builtin.copy:
         src: "{{ item.src }}"
-        dest: "{{ item.dest }}"
+        dest: "{{ item.dest }}{{ '' if etcd_bootstrap_dry_run else '.new' }}"
         group: etcd
         mode: "{{ item.mode }}"
       loop: "{{ etcd_bootstrap_tls_files }}"
@@ -34,7 +34,7 @@
       when: not (ansible_check_mode and etcd_bootstrap_create_certificates | bool and item.src is not exists)
 
     # A user's template may hold credentials.
-    - name: Render the policy
+    - name: Compare or stage the policy
       ansible.builtin.template:
         src: "{{ etcd_bootstrap_template }}"
         dest: "{{ etcd_bootstrap_policy }}{{ '' if etcd_bootstrap_dry_run else '.new' }}"
@@ -65,10 +65,14 @@
         mode: "0644"
       when: inventory_hostname not in etcd_bootstrap_list_of
 
-    - name: Check the policy
-      ansible.builtin.command: etcd-bootstrap check --strict {{ etcd_bootstrap_policy }}.new
-      changed_when: false
-
-    - name: Replace the policy
-      ansible.builtin.command: mv {{ etcd_bootstrap_policy }}.new {{ etcd_bootstrap_policy }}
+    # The check reads the certificates at their final paths. So does a running etcd, for each new connection.
+    - name: Check the policy and the certificates, and replace them only if they pass
+      ansible.builtin.shell: |
+        set -e
+        files="{{ etcd_bootstrap_tls_files | map(attribute='dest') | join(' ') }}"
+        trap 'for file in $files; do [ ! -e $file.old ] || mv $file.old $file; done' EXIT
+        for file in $files; do [ ! -e $file ] || cp -p $file $file.old; mv $file.new $file; done
+        etcd-bootstrap check --strict {{ etcd_bootstrap_policy }}.new
+        for file in $files; do rm -f $file.old; done
+        mv {{ etcd_bootstrap_policy }}.new {{ etcd_bootstrap_policy }}
       changed_when: true

@@ -33,15 +33,23 @@
     - name: Add and remove nodes
       ansible.builtin.import_tasks: membership.yml
 
-    # Ansible runs includes with different loop items one after the other.
-    - name: Complete unfinished updates, one node at a time
-      ansible.builtin.include_tasks: update.yml
-      loop: ["{{ inventory_hostname }}"]
-      loop_control: { loop_var: etcd_bootstrap_turn }
-      when: etcd_bootstrap_updatable and not etcd_bootstrap_host.verified
+    # Ansible runs includes with different loop items one after the other. The throttle keeps the inventory's order.
+    - name: Update the running nodes
+      throttle: 1
+      when: etcd_bootstrap_stays and not etcd_bootstrap_started and not ansible_check_mode
+      block:
+        - name: Complete unfinished updates, one node at a time
+          ansible.builtin.include_tasks: update.yml
+          loop: ["{{ inventory_hostname }}"]
+          loop_control: { loop_var: etcd_bootstrap_turn }
+          when: not etcd_bootstrap_host.verified
 
-    - name: Update the other nodes, one at a time
-      ansible.builtin.include_tasks: update.yml
-      loop: ["{{ inventory_hostname }}"]
-      loop_control: { loop_var: etcd_bootstrap_turn }
-      when: etcd_bootstrap_updatable and etcd_bootstrap_host.verified and etcd_bootstrap_outdated
+        - name: Update the other nodes, one at a time
+          ansible.builtin.include_tasks: update.yml
+          loop: ["{{ inventory_hostname }}"]
+          loop_control: { loop_var: etcd_bootstrap_turn }
+          when: etcd_bootstrap_host.verified and etcd_bootstrap_outdated
+
+    - name: Report the result
+      ansible.builtin.import_tasks: report.yml
+      when: etcd_bootstrap_stays

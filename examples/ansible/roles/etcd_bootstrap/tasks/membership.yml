@@ -10,7 +10,6 @@
 
 - name: Publish the list
   ansible.builtin.import_tasks: publish.yml
-  when: etcd_bootstrap_list_of.values() | reject('==', etcd_bootstrap_nodes) | list is truthy
 
 - name: Enable the service
   ansible.builtin.systemd:
@@ -30,8 +29,20 @@
   changed_when: etcd_bootstrap_start.stdout == 'started'
   when: etcd_bootstrap_stays and not etcd_bootstrap_host.running
 
+- name: Record on the control machine that the cluster exists
+  ansible.builtin.command:
+    argv: [install, -D, -m, "0644", /dev/null, "{{ etcd_bootstrap_created }}"]
+    creates: "{{ etcd_bootstrap_created }}"
+  delegate_to: localhost
+  become: false
+  vars:
+    ansible_become: false # noqa: var-naming[no-role-prefix]
+  throttle: 1
+  when: etcd_bootstrap_started
+
 - name: Wait for the changed list and the started hosts
   ansible.builtin.import_tasks: gate.yml
+  vars: { etcd_bootstrap_moment: with the listed nodes }
   when: etcd_bootstrap_published is changed or etcd_bootstrap_started
 
 - name: Record the started hosts

@@ -18,7 +18,7 @@
   block:
     # This includes the hosts outside --limit.
     - name: Read the list of every reachable host
-      ansible.builtin.shell: if test -e {{ etcd_bootstrap_nodes_file }}; then cat {{ etcd_bootstrap_nodes_file }}; fi
+      ansible.builtin.shell: if test -e {{ etcd_bootstrap_nodes_file }}; then python3 -m json.tool {{ etcd_bootstrap_nodes_file }}; fi
       delegate_to: "{{ item }}"
       loop: "{{ groups[etcd_bootstrap_group] }}"
       register: etcd_bootstrap_read
@@ -26,6 +26,14 @@
       ignore_errors: true # without this, an unreachable host would still end the play
       changed_when: false
       check_mode: false
+
+    - name: Require readable lists
+      ansible.builtin.fail:
+        msg: >-
+          Cannot read {{ etcd_bootstrap_nodes_file }} on {{ item.item }}: {{ item.stderr | default(item.msg) }}.
+          If the file is damaged, delete it, and the role restores it from the other hosts.
+      loop: "{{ etcd_bootstrap_read.results | reject('unreachable') | select('failed') | list }}"
+      loop_control: { label: "{{ item.item }}" }
 
     - name: Index the lists and addresses by host
       ansible.builtin.set_fact:
@@ -36,7 +44,7 @@
         etcd_bootstrap_addresses: "{{ dict(groups[etcd_bootstrap_group] | zip(etcd_bootstrap_words.lower().split())) }}"
       vars:
         etcd_bootstrap_responses: "{{ etcd_bootstrap_read.results | selectattr('stdout', 'defined') | list }}"
-        etcd_bootstrap_found: "{{ etcd_bootstrap_responses | selectattr('stdout') | list }}"
+        etcd_bootstrap_found: "{{ etcd_bootstrap_responses | rejectattr('stdout', 'in', ['', '[]']) | list }}"
         etcd_bootstrap_words: >-
           {% for host in groups[etcd_bootstrap_group] | map('extract', hostvars) %}
           {{ host.etcd_bootstrap_host.address | default(host.etcd_bootstrap_address) | default(host.ansible_host)
@@ -71,6 +79,21 @@
           JSON list in {{ etcd_bootstrap_nodes_file }} on one host.
       when: not etcd_bootstrap_lists and etcd_bootstrap_play | map(attribute='has_policy') is any
 
+    - name: Refuse to create the cluster a second time
+      ansible.builtin.fail:
+        msg: >-
+          No host of the inventory belongs to a cluster, so this run would create an empty one. Add a running member to
+          the inventory. If the cluster is gone, delete {{ etcd_bootstrap_created }} and unset etcd_bootstrap_remove.
+      when: not etcd_bootstrap_lists and (etcd_bootstrap_created is exists or etcd_bootstrap_names is truthy)
+
+    # Empty hosts bootstrap a new cluster if all the others are marked as dead.
+    - name: Require a running cluster for a removal
+      ansible.builtin.fail:
+        msg: >-
+          The service runs on no host of this play, so nothing can be removed. Start the cluster with a run that removes
+          no host, or see docs/runbooks/quorum-lost.md.
+      when: etcd_bootstrap_dead is truthy and not etcd_bootstrap_running | intersect(etcd_bootstrap_listed)
+
     - name: Refuse to merge two clusters
       ansible.builtin.fail:
         msg: "The hosts belong to different clusters, according to {{ etcd_bootstrap_nodes_file }}: {{ etcd_bootstrap_list_of }}"
@@ -96,10 +119,14 @@
 
     - name: Report the nodes that the inventory lacks
       ansible.builtin.debug:
-        msg: "{{ item }} is not in the inventory, but stays in the cluster until etcd_bootstrap_remove names this address."
+        msg: >-
+          {{ item }} is not in the inventory, but stays in the cluster. If the host still runs, put it back. If it has
+          failed for good, set etcd_bootstrap_remove to this address.
       loop: "{{ etcd_bootstrap_staying | difference(etcd_bootstrap_inventory) }}"
 
+    # An IP address is no error, so that a completed removal can be repeated.
     - name: Report the unknown names in etcd_bootstrap_remove
       ansible.builtin.debug:
         msg: "{{ item }} is neither a host of the group nor the address of a node, so there is nothing to remove."
       loop: "{{ etcd_bootstrap_names | difference(groups[etcd_bootstrap_group] + etcd_bootstrap_listed) }}"
+      failed_when: item is not search('^[0-9.]+$|:')

@@ -13,6 +13,23 @@
   throttle: 1
   when: etcd_bootstrap_dead | length > 0 and etcd_bootstrap_stays
 
+- name: Require that no host marked as dead is still a member
+  when: etcd_bootstrap_dead | length > 0 and etcd_bootstrap_stays and not ansible_check_mode
+  block:
+    - name: Read the members
+      ansible.builtin.command: etcd-bootstrap status --json
+      register: etcd_bootstrap_status
+      changed_when: false
+
+    - name: Report the members that were not evicted
+      ansible.builtin.fail:
+        msg: >-
+          {{ item.id }} is still a member. If its host runs, put it back in the inventory, and remove it by its name.
+          Otherwise the policy has not allowed the eviction.
+      loop: "{{ (etcd_bootstrap_status.stdout | default('{}') | from_json).get('instances', []) }}"
+      loop_control: { label: "{{ item.id }}" }
+      when: item.state == 'dead' and item.get('member') is truthy
+
 # An unreachable node still lists the removed addresses. Until it is back, marks keep its list from restoring them.
 - name: Forget the removed addresses
   ansible.builtin.set_fact:
@@ -24,5 +41,13 @@
 - name: Publish the shorter list
   ansible.builtin.import_tasks: publish.yml
 
+# It would go out of date, and bring back removed addresses if the host were added again.
+- name: Delete the list on the removed hosts
+  ansible.builtin.file:
+    path: "{{ etcd_bootstrap_nodes_file }}"
+    state: absent
+  when: not etcd_bootstrap_stays
+
 - name: Wait for the smaller cluster
   ansible.builtin.import_tasks: gate.yml
+  vars: { etcd_bootstrap_moment: after the removal }

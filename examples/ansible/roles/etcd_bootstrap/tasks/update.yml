@@ -3,6 +3,7 @@
 # Files that have not passed the gate may be what keeps it closed, so they are replaced first.
 - name: Wait before changing the files
   ansible.builtin.import_tasks: gate.yml
+  vars: { etcd_bootstrap_moment: before the update }
   when: etcd_bootstrap_host.verified
 
 - name: Install the files
@@ -12,6 +13,7 @@
 
 - name: Wait before the restart
   ansible.builtin.import_tasks: gate.yml
+  vars: { etcd_bootstrap_moment: before the restart }
 
 # `systemctl restart` would wait for ever for an etcd that does not come up, and with --no-block the gate could pass
 # on the old process.
@@ -23,6 +25,7 @@
 
 - name: Wait after the restart
   ansible.builtin.import_tasks: gate.yml
+  vars: { etcd_bootstrap_moment: after the restart }
 
 - name: Record the update
   ansible.builtin.import_tasks: record.yml

@@ -18,7 +18,6 @@ etcd_bootstrap_tls_files:
 # Whether this host is in the cluster after the run, and whether membership.yml has started it with the current files.
 etcd_bootstrap_stays: "{{ etcd_bootstrap_host.address in etcd_bootstrap_staying }}"
 etcd_bootstrap_started: "{{ etcd_bootstrap_start is changed }}"
-etcd_bootstrap_updatable: "{{ etcd_bootstrap_stays and not etcd_bootstrap_started and not ansible_check_mode }}"
 
 # The content of the list, from the facts of plan.yml.
 etcd_bootstrap_nodes: >-
