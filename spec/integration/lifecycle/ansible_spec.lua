@@ -73,7 +73,10 @@ describe("the Ansible role", function()
 		control:inventory(hosts)
 		control.node.etcd1:run "systemctl stop etcd-bootstrap"
 		assert.matches("nothing can be removed", control:play("-e etcd_bootstrap_remove=etcd1", 2))
-		control.node.etcd1:run "systemctl start etcd-bootstrap"
+		-- The mark of an earlier removal does not keep a stopped cluster from starting.
+		control.node.etcd1:run [[echo '["10.0.0.11", {"address": "10.0.0.19", "state": "dead"}]' >/etc/etcd/nodes.json]]
+		control:play "--limit etcd1"
+		control:verify { "etcd1" }
 		control.node.etcd2:run [[mkdir /etc/etcd; echo '["10.0.0.12"]' >/etc/etcd/nodes.json]]
 		assert.matches("belong to different clusters", control:play("", 2))
 		control.node.etcd2:run "rm -r /etc/etcd"

@@ -38,7 +38,7 @@
   vars:
     ansible_become: false # noqa: var-naming[no-role-prefix]
   throttle: 1
-  when: etcd_bootstrap_started
+  when: etcd_bootstrap_created is not exists
 
 - name: Wait for the changed list and the started hosts
   ansible.builtin.import_tasks: gate.yml

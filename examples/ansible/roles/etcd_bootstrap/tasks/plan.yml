@@ -75,8 +75,9 @@
     - name: Refuse to guess the nodes of an existing cluster
       ansible.builtin.fail:
         msg: >-
-          A host has a policy that the role did not write. To replace it, first save the addresses of all members as a
-          JSON list in {{ etcd_bootstrap_nodes_file }} on one host.
+          A host has a policy, but no host has a list of nodes. Add a running member to the inventory. To take over a
+          cluster that was set up by hand, save the addresses of all its members as a JSON list in
+          {{ etcd_bootstrap_nodes_file }} on one host.
       when: not etcd_bootstrap_lists and etcd_bootstrap_play | map(attribute='has_policy') is any
 
     - name: Refuse to create the cluster a second time
@@ -91,8 +92,9 @@
       ansible.builtin.fail:
         msg: >-
           The service runs on no host of this play, so nothing can be removed. Start the cluster with a run that removes
-          no host, or see docs/runbooks/quorum-lost.md.
-      when: etcd_bootstrap_dead is truthy and not etcd_bootstrap_running | intersect(etcd_bootstrap_listed)
+          no host, or see docs/runbooks/quorum-lost.md. If the cluster has never formed, correct the addresses in
+          {{ etcd_bootstrap_nodes_file }} on every host instead.
+      when: etcd_bootstrap_dead is not subset(etcd_bootstrap_marked) and not etcd_bootstrap_running | intersect(etcd_bootstrap_listed)
 
     - name: Refuse to merge two clusters
       ansible.builtin.fail:

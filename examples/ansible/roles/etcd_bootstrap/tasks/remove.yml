@@ -24,7 +24,7 @@
     - name: Report the members that were not evicted
       ansible.builtin.fail:
         msg: >-
-          {{ item.id }} is still a member. If its host runs, put it back in the inventory, and remove it by its name.
+          {{ item.id }} is still a member. If its host runs, it must be in the inventory and reachable over SSH.
           Otherwise the policy has not allowed the eviction.
       loop: "{{ (etcd_bootstrap_status.stdout | default('{}') | from_json).get('instances', []) }}"
       loop_control: { label: "{{ item.id }}" }
