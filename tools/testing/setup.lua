@@ -12,7 +12,8 @@ local COMMANDS = {
 	conda = "tools/conda/install",
 	node = "tools/node/install",
 	debian = "tools/debian",
-	make = 'make --silent -j"$(nproc)" BUILD="$BUILD"',
+	-- One target at a time: `dist` deletes and rebuilds what `deb` and `tar` write.
+	make = 'each() { for target; do make --silent -j"$(nproc)" BUILD="$BUILD" "$target" || return; done; }; each',
 }
 
 -- Returns the words that the tiers list for one installer, each once.
