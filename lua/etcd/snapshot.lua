@@ -4,6 +4,7 @@ local gateway = require "etcd.snapshot_gateway"
 local grpc = require "etcd.snapshot_grpc"
 local log = require "core.log"
 local login = require "etcd.login"
+local task = require "util.task"
 
 local snapshot = {}
 
@@ -20,7 +21,8 @@ local function request(transport, via, endpoint)
 	local _ <close> = setmetatable({}, { __close = function()
 		if not started then bytes:close() end
 	end })
-	started, message, code = bytes:peek(1)
+	-- Without its database file, etcd 3.4 sends empty messages for ever.
+	started, message, code = task.within(IDLE_TIMEOUT, bytes.peek, bytes, 1)
 	if started then return bytes end
 	return nil, message, code, transport == grpc and grpc.responded(response)
 end

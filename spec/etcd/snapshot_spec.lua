@@ -5,6 +5,7 @@ local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local stored = require "spec.support.stored"
 local streams = require "util.stream"
+local task = require "util.task"
 
 local DATABASE <const> = ("database"):rep(128)
 local WHOLE <const> = DATABASE .. crypto.sha256(DATABASE)
@@ -12,7 +13,7 @@ local WHOLE <const> = DATABASE .. crypto.sha256(DATABASE)
 local function line(bytes) return json.encode { result = { blob = crypto.base64(bytes) } } .. "\n" end
 
 describe("snapshot", function()
-	local opened, closed, login, answers, calls, replies, warnings
+	local opened, closed, login, answers, calls, replies, warnings, timeout
 
 	-- Each answer: a status and its pieces; the last piece may be a failure {message, code}.
 	local function stream(status, ...)
@@ -42,7 +43,9 @@ describe("snapshot", function()
 		local reply = table.remove(replies, 1)
 		if not reply then return nil, "libcurl was built without HTTP/2", "http" end
 		calls[#calls + 1] = { o.url, o.headers.authorization }
-		return rawset(stream(200, table.unpack(reply)), "headers", function() return reply.headers or {} end)
+		local response = stream(200, table.unpack(reply))
+		if reply.repeats then response.body, response.wait = reply.repeats, function() return #reply.repeats, 200 end end
+		return rawset(response, "headers", function() return reply.headers or {} end)
 	end
 
 	-- A pipeline takes the body of a real response in C, so these mocks pass theirs as a string.
@@ -55,6 +58,7 @@ describe("snapshot", function()
 	local snapshot = fresh("etcd.snapshot", {
 		["etcd.snapshot_gateway"] = fresh("etcd.snapshot_gateway", { ["core.http"] = http }),
 		["etcd.snapshot_grpc"] = fresh("etcd.snapshot_grpc", { ["core.http"] = http, ["util.stream"] = mock_bodies }),
+		["util.task"] = { within = function(seconds, ...) return task.within(timeout or seconds, ...) end },
 		["core.log"] = { warn = function() warnings = warnings + 1 end },
 		["etcd.login"] = {
 			wanted = function(text) return text:find("user name is empty", 1, true) ~= nil end,
@@ -155,6 +159,12 @@ describe("snapshot", function()
 				assert.same({ nil, case[2], {} }, { all, code, opened })
 				assert.matches(case[3], message, 1, true)
 			end
+		end)
+
+		it("gives up on a server that sends only empty messages", function()
+			finally(function() timeout = nil end)
+			timeout, replies = 0.01, { rawset(reply "", "repeats", "\0\0\0\0\0") }
+			assert.same({ "timeout", 1, {} }, { select(3, read()), closed, opened })
 		end)
 
 		it("falls back with a warning if the server does not speak it", function()
