@@ -134,9 +134,11 @@ local function member_name(f, kind, request)
 end
 
 -- A supervisor never requests the lock while it holds it, so one in its name was left by an earlier attempt or process.
-local function is_abandoned(holder, f, request)
+-- The command `repair` suspends its node's supervisor, which then cannot continue a repair of its own.
+local function is_abandoned(holder, f, kind, request)
 	if not tables.find(f.cluster.members, "name", holder.name) then return true end
-	return (holder.node or holder.name) == f.me.name and not holder.manual and not request.manual
+	return (holder.node or holder.name) == f.me.name and not holder.manual
+		and (not request.manual or kind == "repair" and holder.operation == kind)
 end
 
 -- A defragmentation outlives a holder that dies, has no lease under NOSPACE, or may have been started with etcdctl.
@@ -215,7 +217,7 @@ function operation_lock.acquire(run, f, kind, request)
 	if kind == "repair" and f.cluster.alarms[1] then return without_lease(via, request) end
 	local holder, lease_id, read_code = lease.read(via, seat.key)
 	if holder == nil then return nil, lease_id, read_code end
-	if holder and not is_abandoned(holder, f, request) then return nil, describe(holder), "conflict" end
+	if holder and not is_abandoned(holder, f, kind, request) then return nil, describe(holder), "conflict" end
 	local obstacle, start_by = blocking_alarm(f.cluster, request), nil
 	if not obstacle and f.cluster.alarms[1] then
 		start_by, obstacle = await_slot(via, f.cluster.members, request.member)

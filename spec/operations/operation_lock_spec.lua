@@ -105,6 +105,17 @@ describe("the operation lock", function()
 		end
 	end)
 
+	it("passes from a supervisor's repair to the command `repair` that has suspended that supervisor", function()
+		for _, case in ipairs {
+			{ node = "b", operation = "repair", passes = true }, { node = "c", operation = "repair" },
+			{ node = "b", operation = "rollout" }, { node = "b", operation = "repair", manual = true },
+		} do
+			etcd.value, case.name = case, "a"
+			assert.is_nil((acquire("b", { manual = true })))
+			assert.equal(case.passes, operation_lock.acquire(RUN, fragmented "b", "repair", { manual = true }) and true)
+		end
+	end)
+
 	it("keeps a command and the supervisor of one node apart", function()
 		for _, manual in ipairs { true, false } do
 			local _ <close> = assert((acquire("b", { manual = manual })))
