@@ -2,8 +2,9 @@
 --
 -- Invariant: data is only renamed, never deleted, and only while etcd is stopped here, every other member is a running
 -- voter, and a majority of the voters has just shown the same hash. The safety gate checks that; see src/gate/repair.c.
--- An etcd that could not start again, whatever else is wrong with it, is stopped only under the lock and if the node
--- could rejoin, since a later refusal cannot bring it back. An override lifts only the gate's rule of that name.
+-- An etcd that could not start again is stopped only if the node could rejoin, since a later refusal cannot bring it
+-- back. It also needs the lock, unless an alarm rules that out and its data is wrong. An override lifts only the gate's
+-- rule of that name.
 --
 -- The caller runs `review`, takes the operation lock, calls `hand_over`, stops etcd and calls `move`. The node is then
 -- empty and joins like any node that lost its disk. `conclude` clears the alarm. The move is the only step that commits
@@ -152,7 +153,7 @@ local function was_ahead(run, f, member_id)
 	return type(record) == "table" and record.cluster_id == f.repair.cluster_id and record.member_id == member_id
 end
 
--- Hashing reads the whole keyspace, so it waits until no other rule refuses.
+-- Hashing reads the whole keyspace, so it waits until no other rule refuses than those that a hash can satisfy.
 local function authorize(run, f, request, preliminary)
 	local cluster_id = succession.cluster_of(run, f.data_dir)
 	f.repair = { cluster_id = cluster_id, cause = request.cause, stopped = request.stopped, preliminary = preliminary,
@@ -165,7 +166,9 @@ local function authorize(run, f, request, preliminary)
 	elseif f.cluster and was_ahead(run, f, member_id) then
 		return nil, WAS_AHEAD
 	end
-	if rule == "agreement" or rule == "repair-needed" and f.cluster then
+	local must_be_wrong = f.cluster
+		and (rule == "repair-needed" or rule == "one-repair" and request.irreversible and f.cluster.alarms[1])
+	if rule == "agreement" or must_be_wrong then
 		comparison.hashes(run, f)
 		f.paused = run.state:paused()
 		permit, message, rule = gate.check(f, asked, run.overrides)
@@ -215,16 +218,14 @@ local function unfit_change(run, f)
 		:format(running, installed or "unknown")
 end
 
----(waits) Returns why the local member must stay in service. That it is outvoted is no reason: the repair ends that.
+---(waits) Returns why the local member must stay in service. Outvoted members count as healthy, since they still vote.
 ---@param run Run
 ---@param f Facts
 ---@return string?
 local function obstacle_to_stop(run, f)
-	local own, view = own_id(f), guarded.copy(f)
-	for _, probe in pairs(view.probes) do
-		if probe.member_id == own then probe.outvoted = nil end
-	end
-	return (disruption.obstacle(run, view, "a repair", own))
+	local view = guarded.copy(f)
+	for _, probe in pairs(view.probes) do probe.outvoted = nil end
+	return (disruption.obstacle(run, view, "a repair", own_id(f)))
 end
 
 -- Returns why no new member could take the place of the running one. Any of the others may have to send it a snapshot,
@@ -238,7 +239,7 @@ local function obstacle_to_rejoin(run, f)
 		local probe = member.id ~= own and clusters.answered(member, f.probes, "quorum")
 		if probe then
 			local _ <close>, message = snapshot.open(gateway.via(run, f.cluster), probe.client_url, member.client_urls)
-			if message then return message end
+			if message then return ("%s; run `etcd-bootstrap diagnose` on that node"):format(message) end
 		end
 	end
 end

@@ -3,6 +3,7 @@
 local fs = require "core.fs"
 local clusters = require "facts.clusters"
 local missing_files = require "etcd.storage.missing_files"
+local tables = require "util.tables"
 
 ---@class LiveDamage
 ---@field why string
@@ -37,6 +38,8 @@ local function remedy(damage, f)
 		return ("Run `etcdctl --endpoints %s defrag`, which writes the database again"):format(f.me.client_urls[1])
 	elseif f.data_dir.misconfigured or #clusters.voters(clusters.own(f) or { members = {} }) < 3 then
 		return 'Follow "A running member could not restart" in docs/runbooks/damaged-data.md'
+	elseif f.cluster and tables.find(f.cluster.alarms, "alarm", "CORRUPT") then
+		return "Run `etcd-bootstrap repair` on one node at a time, and first on the node whose data caused the alarm"
 	end
 	return "Take a backup, then run `etcd-bootstrap repair`, on one node at a time"
 end

@@ -7,8 +7,9 @@ local supervisor = require "spec.support.supervisor"
 describe("the review of a repair", function()
 	local function review(kind, model)
 		local repair = fresh("operations.repair", {
-			["core.gate"] = { check = function() return {} end },
-			["reconcile.observe.comparison"] = { may_be_copied = function() return model.copied end },
+			["core.gate"] = { check = function() return not model.refusal and {} or nil, "no", model.refusal end },
+			["reconcile.observe.comparison"] = { may_be_copied = function() return model.copied end,
+				hashes = function() model.refusal = nil end },
 			["operations.disruption"] = { obstacle = function() return model.partition end },
 			["report.restart_check"] = { obstacle = function() return model.host end },
 			["launch.pending"] = { of = function() return model.changes end },
@@ -16,7 +17,7 @@ describe("the review of a repair", function()
 		})
 		local f = fragmented "b"
 		for _, probe in pairs(f.probes) do probe.version = "3.6.16" end
-		f.me.etcd_version = model.version
+		f.me.etcd_version, f.cluster.alarms = model.version, { model.alarm }
 		local run = supervisor.services { etcd = { version = model.version } }.run
 		run.overrides = model.overrides or {}
 		return repair.review(run, f, { manual = true, reason = "go ahead", [kind] = true }).reason
@@ -25,10 +26,15 @@ describe("the review of a repair", function()
 	it("keeps an etcd running that could not restart, if no new member could replace it", function()
 		assert.equal("go ahead", review("irreversible", {}))
 		for _, fault in ipairs { "partition", "host", "snapshot" } do
-			assert.equal(fault, review("irreversible", { [fault] = fault }))
-			assert.equal(fault, review("irreversible", { [fault] = fault, overrides = { ["one-repair"] = true } }))
+			assert.matches("^" .. fault, review("irreversible", { [fault] = fault }))
+			assert.matches("^" .. fault, review("irreversible", { [fault] = fault, overrides = { ["one-repair"] = true } }))
 			assert.equal("go ahead", review("stopped", { [fault] = fault }))
 		end
+	end)
+
+	it("compares hashes under an alarm, which may not name the member with the wrong data", function()
+		assert.equal("go ahead", review("irreversible", { refusal = "one-repair", alarm = { alarm = "CORRUPT" } }))
+		assert.equal("no [one-repair]", review("irreversible", { refusal = "one-repair" }))
 	end)
 
 	it("applies no change that a rollout would refuse", function()
@@ -49,7 +55,7 @@ describe("a running member with wrong data", function()
 		local f, ids = fragmented("b", { c = others })
 		f.data_dir.member_id, f.me.running = ids.b, { member_id = ids.b }
 		f.cluster.alarms = { cause == "alarm" and { alarm = "CORRUPT", member_id = ids.b } or nil }
-		for _, probe in pairs(f.probes) do probe.outvoted = cause == "outvoted" and probe.member_id == ids.b or nil end
+		f.probes.b.outvoted, f.probes.c.outvoted = cause == "outvoted" or nil, others and others.outvoted
 		local repair = fresh("operations.repair", {
 			["report.live_damage"] = { find = function() return damage end },
 			["reconcile.observe.reprobe"] = function() return f end,
@@ -69,6 +75,11 @@ describe("a running member with wrong data", function()
 			assert.matches("lock has expired", hand_over(false))
 			hand_over = select(2, observe(cause, { why = "no segment" }, { verdict = "no-quorum" }))
 			assert.matches("member c .* is unhealthy", hand_over(true))
+		end)
+
+		it("does not wait for another wrong member, which would wait for it: " .. cause, function()
+			local _, hand_over = observe(cause, { why = "no segment" }, { outvoted = true })
+			assert.is_nil(hand_over(true))
 		end)
 	end
 end)

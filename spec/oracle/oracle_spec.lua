@@ -157,6 +157,12 @@ describe("oracle", function()
 		assert.is_true((repair.interleavings()))
 	end)
 
+	it("stops exactly one member that could not restart under an alarm, but only with one-repair", function()
+		assert.same({ 1, 1 }, { repair.irreversible_stops() })
+		gate.off "one-repair"
+		assert.same({ 1, 2 }, { repair.irreversible_stops() })
+	end)
+
 	it("joins no neighbour and no second data set, registers no dead URL, and refuses nothing without evidence", function()
 		assert.same({}, adoption.search())
 	end)

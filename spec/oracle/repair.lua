@@ -85,7 +85,7 @@ local function harm(nodes, leader, own)
 	return not source and "no majority holds the same data"
 		or leader ~= "a" and nodes[leader].data ~= source and "wrong data is copied from the leader"
 		or absent and "the node cannot rejoin"
-		or own.irreversible and alarmed and "two members stop for good without the lock"
+		or own.irreversible and alarmed and not (own.outvoted or own.named) and "two members stop for good without the lock"
 		or own.unanimous and copies[source] < voters - 1 and "another member's difference is blamed on this one" or nil
 end
 
@@ -156,6 +156,28 @@ function repair.interleavings()
 		end
 	end
 	return overlap, finished
+end
+
+---Returns how many members may stop at once under an alarm, at least and at most, if none could start again and a
+---minority has wrong data.
+---@return number, number
+function repair.irreversible_stops()
+	local least, most = math.huge, 0
+	local own = { disk = "member", running = true, cause = "damaged", irreversible = true }
+	local right, named, outvoted = PEERS[1], PEERS[3], PEERS[4]
+	for _, nodes in ipairs {
+		{ a = right, b = named, c = right },
+		{ a = right, b = named, c = right, d = named, e = right },
+		{ a = right, b = named, c = right, d = outvoted, e = right },
+		{ a = right, b = outvoted, c = right, d = named, e = right },
+	} do
+		for leader in pairs(nodes) do
+			local count = 0
+			for me in pairs(nodes) do count = count + (permitted(me, own, nodes, leader) and 1 or 0) end
+			least, most = math.min(least, count), math.max(most, count)
+		end
+	end
+	return least, most
 end
 
 ---For each rule, the harms that `search` finds without it.

@@ -189,11 +189,14 @@ bool rule_one_repair(const struct view *v, const struct plan *p, struct why *why
 
 	(void)p;
 	for (const struct probe *q = v->witnesses; q; q = q->next) {
-		/* Without the lock, two may stop at once, and must then be able to start again. */
-		if (v->repair.irreversible && v->me.running && q->alarmed)
+		/* Without the lock, two may stop at once, and must then be able to start again.
+		 * Wrong members take turns by goes_first, and the alarm may need their repair. */
+		if (v->repair.irreversible && v->me.running && q->alarmed &&
+		    !(own && is_wrong(v, own)))
 			return rule_no(why,
 			    "an alarm rules out the maintenance lock, and this etcd could not "
-			    "start again if another member stopped too; clear the alarm first");
+			    "start again if another member stopped too; first resolve the alarm as "
+			    "`etcd-bootstrap diagnose` advises");
 		for (size_t j = 0; j < q->list.n; j++) {
 			const struct member *m = &q->list.at[j];
 

@@ -15,6 +15,7 @@ local procedure = require "operations.repair"
 local reprobe = require "reconcile.observe.reprobe"
 local runs = require "reconcile.runs"
 local supervised = require "reconcile.supervised"
+local tables = require "util.tables"
 
 ---@class RepairJob : Job
 ---@field private tracker Tracker
@@ -58,7 +59,8 @@ end
 function repair:take_precautions(f)
 	local _, launch, failure = pending_launch.of(self.services.run, f)
 	if launch and not self.services.fallback:rejection(launch) then failure = self.services.rolling:try(launch) end
-	if not failure and not (self.backed_up and task.now() < self.backed_up + BACKUP_VALID) then
+	local corrupt = tables.find(f.cluster.alarms, "alarm", "CORRUPT") -- rules out backups until this repair has ended
+	if not failure and not corrupt and not (self.backed_up and task.now() < self.backed_up + BACKUP_VALID) then
 		failure = self.backup:before_repair(f)
 		self.backed_up = not failure and task.now() or nil
 	end

@@ -1,8 +1,9 @@
 -- Members whose WAL segments are deleted while they run.
 --
--- Invariant: whatever else is wrong with its data, such a member is stopped only to be rebuilt: after a backup, without
--- an alarm, and while it could rejoin. No override lifts the last condition. No acknowledged write is lost, and no
--- intact member is rebuilt. SEEDS="7 8" runs other random sequences; 20 in a row meet each obstacle with each fault.
+-- Invariant: such a member is stopped only to be rebuilt, and while it could rejoin, whatever the overrides. A backup
+-- comes first, except under CORRUPT. Under an alarm only a member with wrong data is rebuilt, and it needs no operator.
+-- No acknowledged write is lost, and no intact member is rebuilt.
+-- SEEDS="7 8" runs other random sequences; 20 in a row meet each obstacle with each fault.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local cluster = require "spec.integration.cluster"
@@ -82,8 +83,8 @@ local FAULTS = {
 	end },
 }
 
--- Each begins a condition under which no member may stop. It returns what the job then reports, how to end it, and
--- whether it keeps a new member from joining.
+-- Each begins a condition under which no member with the right data may stop. It returns what the job then reports, how
+-- to end it, and whether it keeps a new member from joining.
 local OBSTACLES = {
 	function(w)
 		history.alarm(w, "c", "ACTIVATE", "NOSPACE")
@@ -123,15 +124,15 @@ local function await_repairs(w, victims, pids, earlier_backups)
 end
 
 describe("a member that could not restart", function()
-	for seed in (os.getenv "SEEDS" or "1 2 3 4 15"):gmatch "%d+" do
+	for seed in (os.getenv "SEEDS" or "1 2 3 4 15 16"):gmatch "%d+" do
 		local fault, obstacle = FAULTS[seed % #FAULTS + 1], OBSTACLES[seed % #OBSTACLES + 1]
-		world.it(("is rebuilt after a backup and in its turn, with %s and seed %d"):format(fault.name, seed), function(w)
+		world.it(("is rebuilt in its turn, with %s and seed %d"):format(fault.name, seed), function(w)
 			math.randomseed(tonumber(seed))
 			local victims, deletions = { table.unpack(NAMES, 1, math.min(3, math.random(2, 5))) }, {}
 			for _, name in ipairs(victims) do deletions[name] = DELETIONS[math.random(#DELETIONS)] end
 			local version, override = fault.version or "3." .. math.random(4, 7), OVERRIDES[math.random(#OVERRIDES)]
 			local pids = start(w, version, "repair = true")
-			local earlier_backups = backups(w) - (fault.down and 1 or 0) -- a member that is down needs none
+			local earlier_backups = backups(w) - ((fault.down or fault.alarm) and 1 or 0) -- b then gets none
 			assert.equal(0, command(w, "b", "pause", {})) -- until it has all of its faults
 			if fault.begin then fault.begin(w, pids) end
 			maintained.while_writing(w, function()
@@ -142,23 +143,25 @@ describe("a member that could not restart", function()
 					for _, i in ipairs(fault.down and name == "b" and {} or positions) do assert(os.remove(paths[i])) end
 				end
 				await_refusal(w, "a", (fault.begin or fault.alarm) and "" or text)
+				local goes_ahead = fault.alarm and not prevents_join or fault.begin and text == "alarm"
 				if not fault.down then
 					world.wait(function() return finding(w, "b") end, 90, "b has noticed the deletion")
 					assert.equal(0, command(w, "b", "resume", {}))
-					await_refusal(w, "b", fault.alarm and "" or text)
+					if goes_ahead then
+						world.wait(function() return maintained.done(w, "b", "repair") == 1 end, 120, "b is rebuilt")
+					end
+					await_refusal(w, goes_ahead and "a" or "b", text)
 				end
 				if prevents_join then
 					local status, output = command(w, fault.down and "a" or "b", "repair",
 						{ "--yes", "--override", "one-repair", "--override", override })
 					assert.equal(4, status, output)
 				end
-				for _, name in ipairs(fault.down and { "a", "c" } or NAMES) do assert.equal(pids[name], kept.child(w, name)) end
+				for _, name in ipairs((fault.down or goes_ahead) and { "a", "c" } or NAMES) do
+					assert.equal(pids[name], kept.child(w, name))
+				end
 				lift()
 				if fault.down then assert.equal(0, command(w, "b", "resume", {})) end
-				if fault.alarm then
-					await_refusal(w, "b", "clear the alarm")
-					history.alarm(w, "b", "DEACTIVATE", "CORRUPT")
-				end
 				await_repairs(w, victims, pids, earlier_backups)
 			end)
 			for _, name in ipairs(NAMES) do

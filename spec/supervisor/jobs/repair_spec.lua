@@ -78,6 +78,16 @@ describe("the repair job", function()
 		assert.same({ 1, 1 }, { attempt(lose_a_member), backups })
 	end)
 
+	it("takes no backup under a CORRUPT alarm, but does once that has ended", function()
+		model.cause, model.irreversible, model.backup = "alarm", true, function() return "the store is down" end
+		f.cluster.alarms, lock.busy = { { alarm = "CORRUPT" } }, "b is defragmenting"
+		job:step(f)
+		assert.equal(lock.busy, job:report().detail)
+		f.cluster.alarms, job.retry_at = {}, 0
+		job:step(f)
+		assert.equal("the store is down", job:report().detail)
+	end)
+
 	it("starts etcd again, without an operator, if a failed corruption check leads to no repair", function()
 		model.decision = "wait"
 		crash "inconsistent"
