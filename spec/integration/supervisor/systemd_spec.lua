@@ -103,7 +103,8 @@ local function count(text, plain) return select(2, text:gsub(plain:gsub("%p", "%
 describe("every complete unit that is shipped or rendered", function()
 	it("keeps etcd running when the OOM killer ends another of its processes", function()
 		local units = 0
-		for path in world.succeed("grep", "-rlI", "WantedBy=", "examples", "lua", "tools/packaging"):gmatch "[^\n]+" do
+		local paths = world.succeed("grep", "-rlI", "--exclude=*.timer", "WantedBy=", "examples", "lua", "tools/packaging")
+		for path in paths:gmatch "[^\n]+" do
 			assert.matches("\n *OOMPolicy=continue\n", world.read(path), nil, nil, path)
 			units = units + 1
 		end
