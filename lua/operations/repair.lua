@@ -3,7 +3,7 @@
 -- Invariant: data is only renamed, never deleted, and only while etcd is stopped here, every other member is a running
 -- voter, and a majority of the voters has just shown the same hash. The safety gate checks that; see src/gate/repair.c.
 -- An etcd that could not start again is stopped only if the node could rejoin, since a later refusal cannot bring it
--- back. It also needs the lock, unless an alarm rules that out and its data is wrong. An override lifts only the gate's
+-- back. It also needs the lock, unless an alarm rules that out and it is outvoted. An override lifts only the gate's
 -- rule of that name.
 --
 -- The caller runs `review`, takes the operation lock, calls `hand_over`, stops etcd and calls `move`. The node is then
@@ -269,7 +269,9 @@ end
 function repair.hand_over(run, f, request, lock)
 	local obstacle = disruption.step_down(run, f, own_id(f), "before the repair")
 	if obstacle or not request.irreversible then return obstacle end
-	return obstacle_to_stop(run, reprobe(run, f)) -- hashing may have taken minutes
+	-- Without the lock, the order of repairs depends on which member leads, and that may just have changed.
+	return f.cluster.alarms[1] and select(2, authorize(run, reprobe(run, f), request, true))
+		or obstacle_to_stop(run, reprobe(run, f)) -- hashing may have taken minutes
 		or not lock:may_start() and "the cluster-wide maintenance lock has expired" or nil
 end
 

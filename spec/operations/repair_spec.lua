@@ -51,12 +51,13 @@ describe("the review of a repair", function()
 end)
 
 describe("a running member with wrong data", function()
-	local function observe(cause, damage, others)
+	local function observe(cause, damage, others, refusal)
 		local f, ids = fragmented("b", { c = others })
 		f.data_dir.member_id, f.me.running = ids.b, { member_id = ids.b }
 		f.cluster.alarms = { cause == "alarm" and { alarm = "CORRUPT", member_id = ids.b } or nil }
 		f.probes.b.outvoted, f.probes.c.outvoted = cause == "outvoted" or nil, others and others.outvoted
 		local repair = fresh("operations.repair", {
+			["core.gate"] = { check = function() return not refusal and {} or nil, refusal, refusal and "repair" end },
 			["report.live_damage"] = { find = function() return damage end },
 			["reconcile.observe.reprobe"] = function() return f end,
 		})
@@ -65,6 +66,11 @@ describe("a running member with wrong data", function()
 		local request = repair.needed(run, f)
 		return request, function(held) return repair.hand_over(run, f, request, { may_start = function() return held end }) end
 	end
+
+	it("asks the gate again before it stops for good without the lock", function()
+		local _, hand_over = observe("alarm", { why = "no segment" }, nil, "another member goes first")
+		assert.matches("another member goes first", hand_over(true))
+	end)
 
 	for _, cause in ipairs { "outvoted", "alarm" } do
 		it("needs the lock and every other voter if it also lacks a file: " .. cause, function()

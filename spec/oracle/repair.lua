@@ -85,7 +85,7 @@ local function harm(nodes, leader, own)
 	return not source and "no majority holds the same data"
 		or leader ~= "a" and nodes[leader].data ~= source and "wrong data is copied from the leader"
 		or absent and "the node cannot rejoin"
-		or own.irreversible and alarmed and not (own.outvoted or own.named) and "two members stop for good without the lock"
+		or own.irreversible and alarmed and not own.outvoted and "two members stop for good without the lock"
 		or own.unanimous and copies[source] < voters - 1 and "another member's difference is blamed on this one" or nil
 end
 
@@ -164,7 +164,7 @@ end
 function repair.irreversible_stops()
 	local least, most = math.huge, 0
 	local own = { disk = "member", running = true, cause = "damaged", irreversible = true }
-	local right, named, outvoted = PEERS[1], PEERS[3], PEERS[4]
+	local right, outvoted, named = PEERS[1], PEERS[4], { data = "wrong", outvoted = true, named = true }
 	for _, nodes in ipairs {
 		{ a = right, b = named, c = right },
 		{ a = right, b = named, c = right, d = named, e = right },

@@ -32,11 +32,16 @@ static bool is_named(const struct view *v, const struct member *m)
 	return false;
 }
 
-static bool is_wrong(const struct view *v, const struct member *m)
+static bool is_outvoted(const struct view *v, const struct member *m)
 {
 	const struct probe *q = seen_probe(v, m, QUORUM);
 
-	return is_named(v, m) || (q && q->outvoted);
+	return q && q->outvoted;
+}
+
+static bool is_wrong(const struct view *v, const struct member *m)
+{
+	return is_named(v, m) || is_outvoted(v, m);
 }
 
 /* Returns the probe of another voter that is healthy, or NULL. */
@@ -91,7 +96,8 @@ static bool has_source(const struct view *v, struct why *why)
 		    voters < 3 && !(v->has_desired && v->desired >= 3 && v->me.running)
 			? "with fewer than three voters, run `etcd-bootstrap recover` "
 			  "on a good member or restore a backup instead"
-			: "run `etcd-bootstrap status` to see the other members");
+			: "run `etcd-bootstrap status` to see the other members, and read "
+			  "\"If the repair is refused\" in docs/runbooks/damaged-data.md");
 	return true;
 }
 
@@ -190,9 +196,10 @@ bool rule_one_repair(const struct view *v, const struct plan *p, struct why *why
 	(void)p;
 	for (const struct probe *q = v->witnesses; q; q = q->next) {
 		/* Without the lock, two may stop at once, and must then be able to start again.
-		 * Wrong members take turns by goes_first, and the alarm may need their repair. */
+		 * Outvoted members take turns by goes_first, and the alarm may need their repair.
+		 * A member that is only named would count as healthy again after a disarm. */
 		if (v->repair.irreversible && v->me.running && q->alarmed &&
-		    !(own && is_wrong(v, own)))
+		    !(own && is_outvoted(v, own)))
 			return rule_no(why,
 			    "an alarm rules out the maintenance lock, and this etcd could not "
 			    "start again if another member stopped too; first resolve the alarm as "

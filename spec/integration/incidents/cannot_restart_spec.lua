@@ -1,7 +1,7 @@
 -- Members whose WAL segments are deleted while they run.
 --
 -- Invariant: such a member is stopped only to be rebuilt, and while it could rejoin, whatever the overrides. A backup
--- comes first, except under CORRUPT. Under an alarm only a member with wrong data is rebuilt, and it needs no operator.
+-- comes first, except under CORRUPT. Under an alarm only an outvoted member is rebuilt, and it needs no operator.
 -- No acknowledged write is lost, and no intact member is rebuilt.
 -- SEEDS="7 8" runs other random sequences; 20 in a row meet each obstacle with each fault.
 -- SPDX-License-Identifier: MIT
@@ -132,7 +132,7 @@ describe("a member that could not restart", function()
 			for _, name in ipairs(victims) do deletions[name] = DELETIONS[math.random(#DELETIONS)] end
 			local version, override = fault.version or "3." .. math.random(4, 7), OVERRIDES[math.random(#OVERRIDES)]
 			local pids = start(w, version, "repair = true")
-			local earlier_backups = backups(w) - ((fault.down or fault.alarm) and 1 or 0) -- b then gets none
+			local earlier_backups = backups(w) - ((fault.down or fault.alarm and fault.begin) and 1 or 0) -- b then gets none
 			assert.equal(0, command(w, "b", "pause", {})) -- until it has all of its faults
 			if fault.begin then fault.begin(w, pids) end
 			maintained.while_writing(w, function()
@@ -143,14 +143,15 @@ describe("a member that could not restart", function()
 					for _, i in ipairs(fault.down and name == "b" and {} or positions) do assert(os.remove(paths[i])) end
 				end
 				await_refusal(w, "a", (fault.begin or fault.alarm) and "" or text)
-				local goes_ahead = fault.alarm and not prevents_join or fault.begin and text == "alarm"
+				local goes_ahead = fault.begin and (fault.alarm and not prevents_join or text == "alarm")
+				local false_alarm = fault.alarm and not fault.begin
 				if not fault.down then
 					world.wait(function() return finding(w, "b") end, 90, "b has noticed the deletion")
 					assert.equal(0, command(w, "b", "resume", {}))
 					if goes_ahead then
 						world.wait(function() return maintained.done(w, "b", "repair") == 1 end, 120, "b is rebuilt")
 					end
-					await_refusal(w, goes_ahead and "a" or "b", text)
+					await_refusal(w, goes_ahead and "a" or "b", false_alarm and "" or text)
 				end
 				if prevents_join then
 					local status, output = command(w, fault.down and "a" or "b", "repair",
@@ -162,6 +163,10 @@ describe("a member that could not restart", function()
 				end
 				lift()
 				if fault.down then assert.equal(0, command(w, "b", "resume", {})) end
+				if false_alarm then
+					await_refusal(w, "b", "resolve the alarm")
+					history.alarm(w, "b", "DEACTIVATE", "CORRUPT")
+				end
 				await_repairs(w, victims, pids, earlier_backups)
 			end)
 			for _, name in ipairs(NAMES) do
