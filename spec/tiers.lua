@@ -44,7 +44,8 @@ return {
 			"cli/editor", "etcd/storage/database", "templates/readers", "providers/notices", "providers/dns",
 			"registrars/rfc2136", "cloud/dns/manual", "cloud/dns/update", "cloud/aws/identity/files",
 			"cloud/rest/clouds_yaml", "config/load", "config/sandbox", "cli/commands/test", "cli/commands/cert",
-			"cli/commands/export",
+			"cli/commands/export", "docs/tasks", "backup/archive/archiver", "launch/redaction", "cli/input_files",
+			"tools/tools", "launch/sample_output",
 		},
 	},
 	{
@@ -52,7 +53,7 @@ return {
 		about = "the specs of the C core under AddressSanitizer and UBSan",
 		needs = { deps = { "dns" }, python = { "moto" }, make = { "asan" } },
 		specs = { "core/starved", "core/sigv4", "core/dns", "core/task", "core/etcd", "core/http", "core/crypto",
-			"core/serve" },
+			"core/serve", "core/tls" },
 	},
 	{
 		name = "maintenance",
