@@ -42,6 +42,16 @@ local function transient_timer()
 	end
 end
 
+-- Returns a function that tells whether these are the first facts with quorum after some without. Their probes may have
+-- waited for that quorum, so a voter that refused the connection at once may be running by now.
+local function quorum_watch()
+	local last, appeared
+	return function(f)
+		if f and f ~= last then appeared, last = last and not last.cluster and f.cluster, f end
+		return f and appeared
+	end
+end
+
 ---Returns a filter for successive lists of problems. They share one timer, because a lasting fault may show as a
 ---different problem in each pass. A problem that has been reported stays so until it is gone. What appears beside it is
 ---another fault, and gets its own grace period, as does a transient problem.
@@ -49,7 +59,9 @@ end
 function grace.new()
 	local since, new_since ---@type number?, number?  when there began to be expected problems, and unreported ones
 	local last_step, highest, reported, has_persisted = "", 0, {}, transient_timer()
+	local has_new_quorum = quorum_watch()
 	return function(list, f, now)
+		local outdated = has_new_quorum(f) and tables.find(list, "cause", "member-down")
 		local step = f and f.cluster and progress(f) or last_step
 		if not since or step ~= last_step or turnout(f) > highest then since, highest = now, turnout(f) end
 		local expected = tables.filter(list, function(problem) return problem.expected end)
@@ -60,7 +72,8 @@ function grace.new()
 		since, last_step, reported = expected[1] and since or nil, step, {}
 		return tables.filter(list, function(problem)
 			local key = key_of(problem)
-			reported[key] = not problem.expected or before[key] or overdue and (persisted or not problem.transient)
+			reported[key] = not problem.expected and problem ~= outdated or before[key]
+				or overdue and (persisted or not problem.transient)
 			return reported[key]
 		end)
 	end

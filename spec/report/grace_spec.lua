@@ -18,6 +18,14 @@ describe("the grace period", function()
 		assert.same({ DOWN }, filter({ DOWN }, nil, grace.PERIOD))
 	end)
 
+	it("holds back a failed voter for the one pass in which quorum appears", function()
+		local filter, failed, first = grace.new(), { subject = "cluster", cause = "member-down" }, during()
+		filter({}, { probes = {} }, 0)
+		for now = 1, 2 do assert.same({ ALARM }, filter({ ALARM, failed }, first, now)) end
+		assert.same({ failed }, filter({ failed }, during(), 3))
+		assert.same({ failed }, grace.new()({ failed }, first, 0))
+	end)
+
 	it("ends for a fault that shows as a different problem in each pass", function()
 		local filter = grace.new()
 		for now = 0, grace.PERIOD - 1 do assert.same({}, filter({ now % 2 == 0 and DOWN or UNREADY }, nil, now)) end
