@@ -153,7 +153,7 @@ local function was_ahead(run, f, member_id)
 	return type(record) == "table" and record.cluster_id == f.repair.cluster_id and record.member_id == member_id
 end
 
--- Hashing reads the whole keyspace, so it waits until no other rule refuses than those that a hash can satisfy.
+-- Hashing reads the whole keyspace, so it is done only if the hashes could lift the refusal.
 local function authorize(run, f, request, preliminary)
 	local cluster_id = succession.cluster_of(run, f.data_dir)
 	f.repair = { cluster_id = cluster_id, cause = request.cause, stopped = request.stopped, preliminary = preliminary,
