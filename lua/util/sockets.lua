@@ -71,9 +71,10 @@ end
 ---@param listener Socket
 ---@return {open: integer, top_client: string?, top_count: integer}
 function sockets.clients(listener)
-	local found, counts = { open = 0, top_count = 0 }, {}
+	local found, counts, seen = { open = 0, top_count = 0 }, {}, {}
 	scan(function(socket)
-		if socket.listens or socket.inode == 0 or not sockets.serves(listener, socket) then return end
+		if socket.listens or socket.inode == 0 or seen[socket.inode] or not sockets.serves(listener, socket) then return end
+		seen[socket.inode] = true -- the kernel can repeat a row if the table changes while it is read
 		local count = (counts[socket.remote] or 0) + 1
 		found.open, counts[socket.remote] = found.open + 1, count
 		if count > found.top_count then found.top_client, found.top_count = socket.remote, count end

@@ -20,3 +20,13 @@ describe("sockets.parse", function()
 		assert.is_nil(sockets.parse "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt")
 	end)
 end)
+
+describe("sockets.clients", function()
+	it("counts a socket once, although the kernel can repeat its row", function()
+		local open = io.open
+		local replaced = stub(io, "open", function() return open "tools/fuzz/corpus/sockets/ipv6" end)
+		local found = sockets.clients { host = "::", port = 2379 }
+		replaced:revert()
+		assert.same({ open = 1, top_client = "10.1.0.1", top_count = 1 }, found)
+	end)
+end)

@@ -32,8 +32,7 @@ describe("leaked connections on every node", function()
 		for _, command in ipairs { "diagnose", "status" } do
 			local run = w:beside("a", command, { policy = POLICY })
 			run:exit(60)
-			local open = run:stdout():match(BLOCKED .. ".- (%d+) are open, all that its open%-file limit of 250 allows")
-			assert.near(100, tonumber(open) or 0, 3, run:stdout()) -- the kernel's table changes while it is read
+			assert.matches(BLOCKED .. ".*100 are open, all that its open%-file limit of 250 allows", run:stdout())
 			assert.not_matches("firewall", run:stdout())
 			assert.not_matches("recover", run:stdout())
 		end
