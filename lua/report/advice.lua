@@ -68,6 +68,13 @@ function advice.state_of_probe(probe)
 	return (clusters.is_etcd(probe) or probe.cluster_id or probe.responder) and "running" or "unreachable"
 end
 
+---Returns whether a server without etcd's routes responds, as a supervisor does while an order keeps etcd stopped.
+---@param probe Probe?
+---@return boolean
+function advice.answers_without_etcd(probe)
+	return probe ~= nil and probe.code == "missing" and not probe.cluster_id
+end
+
 ---A report reads the instance list only once, so it takes the list as settled.
 ---@param f Facts
 ---@param cluster Cluster

@@ -6,6 +6,7 @@ local etcd = require "core.etcd"
 local gate = require "core.gate"
 local liveness = require "facts.liveness"
 local plan = require "sdk.plan"
+local tables = require "util.tables"
 
 local members = {}
 
@@ -46,8 +47,11 @@ local function unmatched_instances(f, member)
 end
 
 local function advise_unmatched(f, member, ids)
-	local text = ("the provider no longer lists %s, which is removed only once it is known not to run on %s: start the "
-		.. "service on %s if it is stopped"):format(plan.who(member), advice.names(ids), advice.names(ids))
+	local silent = tables.filter(ids, function(id) return not advice.answers_without_etcd(f.probes[id]) end)
+	local step = silent[1] and ("start the service on %s if it is stopped"):format(advice.names(silent))
+		or "run `etcd-bootstrap diagnose` on " .. ids[1]
+	local text = ("the provider no longer lists %s, which is removed only once it is known not to run on %s: %s")
+		:format(plan.who(member), advice.names(ids), step)
 	if f.data_dir.state ~= "hidden" then return text end
 	return ("%s. If etcd-bootstrap is already waiting there, run `etcd-bootstrap evict --member %s --override "
 		.. "not-proven-dead` on a healthy voter"):format(text, plan.hex(member.id))

@@ -228,6 +228,20 @@ describe("the list of problems", function()
 			text_of(build.with(conclude.facts(f), { desired = 3 }), {}))
 	end)
 
+	for situation, names in pairs { ["too few voters"] = "ab", ["an unlisted member"] = "abd" } do
+		it("advises no start on a node that answers without etcd, with " .. situation, function()
+			local function text(code)
+				local f, list = build.facts("a", "abc"), build.members(names)
+				f.probes = { ["i-a"] = build.etcd("a", "quorum", list), ["i-b"] = build.etcd("b", "quorum", list),
+					["i-c"] = build.probe("c", "unknown", { code = code }), [build.url "d"] = build.probe("d", "refused", { key = build.url "d" }) }
+				return text_of(build.with(conclude.facts(f), { desired = 3 }), {})
+			end
+			assert.matches("start the service on i%-c", text "timeout")
+			assert.not_matches("start the service", text "missing")
+			assert.matches("run `etcd%-bootstrap diagnose` on i%-c", text "missing")
+		end)
+	end
+
 	it("says that the cause of a unit's failure is unknown, and where its log is", function()
 		local text = text_of(facts(), { plan = START, host = { unit = { name = "kv.service", error = "odd" } } })
 		assert.matches('The cause is unknown; .*"odd".*`journalctl %-u kv.service`', text)

@@ -133,7 +133,9 @@ local IDLE = { stopped = "down", unreachable = "down", unresolved = "unresolved"
 local function idle_nodes(s)
 	local f, idle = s.facts, {}
 	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
-		local state = instance.id == f.inventory.self and "here" or IDLE[advice.state_of_probe(f.probes[instance.id])]
+		local probe = f.probes[instance.id]
+		local state = instance.id == f.inventory.self and "here" or advice.answers_without_etcd(probe) and "running"
+			or IDLE[advice.state_of_probe(probe)]
 		if clusters.counts_in(instance) and not instance.member then
 			idle[state] = idle[state] or {}
 			table.insert(idle[state], instance.id)
