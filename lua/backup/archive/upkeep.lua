@@ -1,9 +1,11 @@
 -- Keeps the WAL archive small by joining chunks into packs.
 --
--- Invariant: a chunk is deleted only if a pack that was read back holds its entries.
+-- Invariant: a chunk is deleted only if a pack that was read back holds its entries. A pack has the date of its last
+-- chunk, so it never spans a step back of the clock: its name would hide the later dates from `--to-time`.
 -- SPDX-License-Identifier: MIT
 local archive = require "history.points.archive"
 local backups = require "history.backups"
+local clock = require "history.points.clock"
 local log = require "core.log"
 local reader = require "backup.archive.reader"
 
@@ -88,6 +90,7 @@ function upkeep.pack(store, series)
 	local chain, beyond = {}, series.files[1] ---@type ArchiveFile[], ArchiveFile?
 	while beyond do chain, beyond = archive.chain(series.files, beyond.first - 1) end
 	for _, file in ipairs(chain) do
+		if run[1] and file.at < run[#run].at - clock.TOLERANCE then run = {} end
 		if file.kind == "wal" and file.last < series.tip.last then table.insert(run, file) else run = {} end
 		if #run >= upkeep.PACK and not archive.repeats_date(file, run[#run - 1]) then
 			local ok, message, code = write_pack(store, run)

@@ -2,6 +2,7 @@
 local archive_store = require "spec.support.archive_store"
 local moment = require "backup.archive.moment"
 local points = require "history.points.points"
+local upkeep = require "backup.archive.upkeep"
 
 local START, DAY = archive_store.START, 86400
 
@@ -145,6 +146,29 @@ describe("a restore to a time", function()
 			assert.equal("10 from 0", resolve(19))
 			for time, index in pairs { [20] = 20, [55] = 50, [80] = 80 } do
 				assert.matches(("^%d from 0: a clock went back"):format(index), resolve(time))
+			end
+		end)
+
+		it("went back at random, ends at the same write after the chunks are packed", function()
+			local size = upkeep.PACK
+			finally(function() upkeep.PACK = size end)
+			upkeep.PACK = 4
+			for seed = 1, tonumber(os.getenv "SEEDS") or 20 do
+				math.randomseed(seed)
+				local first, length, step = math.random(2, 6), math.random(10), ({ 25, 65, 2 * DAY })[math.random(3)]
+				store = archive_store.new()
+				store:snapshot(0)
+				for i = 1, 16 do store:chunk(i * 10 - 9, i * 10, { at = i * 10 - (i >= first and i < first + length and step or 0) }) end
+				local function ends()
+					local list = {}
+					for time = 7, 157, 10 do table.insert(list, tonumber(resolve(time):match "^%d+") or "refused") end
+					return table.concat(list, " ")
+				end
+				local expected = ends()
+				assert(upkeep.pack(store, store:series()))
+				assert(upkeep.delete_packed(store, store:series()))
+				assert.is_true(#store:series().files <= 10, "seed " .. seed)
+				assert.equal(expected, ends(), "seed " .. seed)
 			end
 		end)
 
