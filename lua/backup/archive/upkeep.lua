@@ -1,7 +1,6 @@
 -- Keeps the WAL archive small by joining chunks into packs.
 --
--- Invariant: a chunk is deleted only if a pack that was read back holds its entries. A pack has the date of its last
--- chunk, so it never spans a step back of the clock: its name would hide the later dates from `--to-time`.
+-- Invariant: a chunk is deleted only if a pack that was read back holds its entries.
 -- SPDX-License-Identifier: MIT
 local archive = require "history.points.archive"
 local backups = require "history.backups"
@@ -81,6 +80,20 @@ local function write_pack(store, files)
 	return nil, ("cannot write to %s: %s"):format(store.what, message), full or "io"
 end
 
+-- Returns the files at which the clock goes back, or its times begin or cease to fit. `--to-time` finds wrong clocks by
+-- the names, and a pack's name has only its last date, so these stay as they are.
+---@param chain ArchiveFile[]
+---@return table<ArchiveFile, boolean>
+local function clock_steps(chain)
+	local times, steps = {}, {}
+	for i, file in ipairs(chain) do times[i] = file.at end
+	local fitted = clock.fit(times, 0, math.huge) -- this node's clock may be the wrong one
+	for i = 2, #chain do
+		steps[chain[i]] = times[i] < times[i - 1] - clock.TOLERANCE or (not fitted[i]) ~= (not fitted[i - 1])
+	end
+	return steps
+end
+
 ---(waits) Joins runs of chunks into packs. The newest chunk stays, so that the end of the archive is always listed.
 ---@param store BackupStore
 ---@param series Series
@@ -89,9 +102,9 @@ function upkeep.pack(store, series)
 	local run = {}
 	local chain, beyond = {}, series.files[1] ---@type ArchiveFile[], ArchiveFile?
 	while beyond do chain, beyond = archive.chain(series.files, beyond.first - 1) end
+	local steps = clock_steps(chain)
 	for _, file in ipairs(chain) do
-		if run[1] and file.at < run[#run].at - clock.TOLERANCE then run = {} end
-		if file.kind == "wal" and file.last < series.tip.last then table.insert(run, file) else run = {} end
+		if file.kind == "wal" and file.last < series.tip.last and not steps[file] then table.insert(run, file) else run = {} end
 		if #run >= upkeep.PACK and not archive.repeats_date(file, run[#run - 1]) then
 			local ok, message, code = write_pack(store, run)
 			if not ok then return nil, message, code end

@@ -149,25 +149,28 @@ describe("a restore to a time", function()
 			end
 		end)
 
-		it("went back at random, ends at the same write after the chunks are packed", function()
+		it("was wrong at random, ends at the same write and still warns after the chunks are packed", function()
 			local size = upkeep.PACK
 			finally(function() upkeep.PACK = size end)
 			upkeep.PACK = 4
 			for seed = 1, tonumber(os.getenv "SEEDS") or 20 do
 				math.randomseed(seed)
-				local first, length, step = math.random(2, 6), math.random(10), ({ 25, 65, 2 * DAY })[math.random(3)]
+				local first, length, step = math.random(2, 6), math.random(10), ({ 25, 65, 2 * DAY, -200, -2 * DAY })[seed % 5 + 1]
 				store = archive_store.new()
 				store:snapshot(0)
-				for i = 1, 16 do store:chunk(i * 10 - 9, i * 10, { at = i * 10 - (i >= first and i < first + length and step or 0) }) end
+				for i = 1, 24 do store:chunk(i * 10 - 9, i * 10, { at = i * 10 - (i >= first and i < first + length and step or 0) }) end
 				local function ends()
 					local list = {}
-					for time = 7, 157, 10 do table.insert(list, tonumber(resolve(time):match "^%d+") or "refused") end
+					for time = 7, 157, 10 do
+						local result = resolve(time)
+						table.insert(list, result:match "^%w+" .. (result:find ": " and "!" or ""))
+					end
 					return table.concat(list, " ")
 				end
 				local expected = ends()
 				assert(upkeep.pack(store, store:series()))
 				assert(upkeep.delete_packed(store, store:series()))
-				assert.is_true(#store:series().files <= 10, "seed " .. seed)
+				assert.is_true(24 - #store:series().files >= 6, "seed " .. seed)
 				assert.equal(expected, ends(), "seed " .. seed)
 			end
 		end)
