@@ -20,11 +20,12 @@ local CHOOSE = "use `etcd-bootstrap backup --changes` and --to-index"
 ---@field uncertain number?  see clock.fit
 
 -- Returns the last file that is dated at or before a time. A chunk that was read late has the date of the one before
--- it, and later writes.
+-- it, and later writes. A pack's span can look like a leap of the clock, so only its marks may disprove its date.
 local function first_to_read(dates, time)
 	local found
 	for _, file in ipairs(dates.files) do
 		local date = dates.times[file]
+		if not date and file.kind == "pack" and file.at > time then break end
 		if date and date <= time and date ~= dates.times[found] then found = file end
 	end
 	return found

@@ -104,7 +104,8 @@ function upkeep.pack(store, series)
 	while beyond do chain, beyond = archive.chain(series.files, beyond.first - 1) end
 	local steps = clock_steps(chain)
 	for _, file in ipairs(chain) do
-		if file.kind == "wal" and file.last < series.tip.last and not steps[file] then table.insert(run, file) else run = {} end
+		local packable = file.kind == "wal" and file.last < series.tip.last and not steps[file]
+		if packable then table.insert(run, file) else run = {} end
 		if #run >= upkeep.PACK and not archive.repeats_date(file, run[#run - 1]) then
 			local ok, message, code = write_pack(store, run)
 			if not ok then return nil, message, code end

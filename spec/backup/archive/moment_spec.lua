@@ -175,6 +175,17 @@ describe("a restore to a time", function()
 			end
 		end)
 
+		it("went back to the start of a pack, does not take that pack for a leap", function()
+			store:snapshot(0)
+			store:chunks(1, 1200)
+			for last = 1210, 1900, 10 do store:chunk(last - 9, last, { at = last - 545 }) end
+			assert(upkeep.pack(store, store:series()))
+			assert(upkeep.delete_packed(store, store:series()))
+			for _, time in ipairs { 700, 1100 } do
+				assert.matches(("^%d from 0: a clock went back"):format(time), resolve(time, 2000))
+			end
+		end)
+
 		it("went back within a pack, warns", function()
 			store:snapshot(0)
 			local parts = {}
