@@ -70,8 +70,7 @@ return {
 		sources = { "lua/report/", "lua/cli/diagnose/", "lua/supervisor/", "lua/operations/", "lua/etcd/storage/",
 			"lua/reconcile/observe/", "lua/restore/", "lua/history/", "lua/standing/", "lua/backup/", "src/gate/" },
 		specs = { "integration/incidents/", "integration/restore/first_advice", "integration/report/diagnosing",
-			"integration/restore/advice", "integration/restore/orders", "integration/restore/restore_test",
-			"integration/supervisor/policy_error" },
+			"integration/restore/advice", "integration/restore/restore_test", "integration/supervisor/policy_error" },
 	},
 	{
 		name = "aws",
