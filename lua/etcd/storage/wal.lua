@@ -327,6 +327,14 @@ function wal.unbegun(dir, names)
 		.. "snapshot. Replace this member. If it is the only member, take a backup and restore it instead"):format(path)
 end
 
+-- A snapshot from the leader takes the place of the entries, but only once it is committed: an etcd that crashes before
+-- that restarts with its old log.
+local function extend_to(found, snapshot)
+	local term, index = tonumber(snapshot:sub(1, 16), 16), index_of(snapshot)
+	local newer = term > (found.term or 0) or term == found.term and index > found.index
+	if newer and index <= (found.committed or 0) then found.term, found.index = term, index end
+end
+
 -- How far a log goes, whether etcd runs on it or not -> {term, index, committed} | nil, message
 -- What stands behind its sound part, etcd throws away as it starts.  Where an older segment is not sound,
 -- the newer ones are asked by themselves.
@@ -336,6 +344,7 @@ function wal.extent(dir, names)
 		local sound, why = read_from(dir, names, first)
 		if not sound then return nil, why end
 		for _, key in ipairs { "term", "index", "committed" } do found[key] = sound[key] or found[key] end
+		for _, snapshot in ipairs(sound.snapshots) do extend_to(found, snapshot) end
 		if not sound.why then break end
 	end
 	if not found.index then return nil, ("the WAL in %s has no entries"):format(dir) end
