@@ -88,6 +88,12 @@ describe("oracle", function()
 		for action, count in pairs(permitted) do assert.is_true(count > 100, action) end
 	end)
 
+	it("lets the survivor with the newest log issue an order, whatever the other one has committed", function()
+		local harm, permitted = recovery.orders()
+		assert.is_nil(harm)
+		assert.is_true(permitted > 50)
+	end)
+
 	for _, rule in ipairs(recovery.rules) do
 		it("finds a harmful recovery without " .. rule, function()
 			gate.off(rule)

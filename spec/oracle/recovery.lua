@@ -9,7 +9,7 @@ local recovery = {}
 -- Each digit is the term of one write. The cluster committed "1122"; "11111" is the log of a deposed leader.
 local LOGS = {
 	{ entries = "1", committed = 1 }, { entries = "11", committed = 1 }, { entries = "11111", committed = 2 },
-	{ entries = "1122", committed = 3 }, { entries = "1122", committed = 4 },
+	{ entries = "1122", committed = 3 }, { entries = "1122", committed = 4 }, { entries = "11222", committed = 3 },
 }
 
 local PEERS = {}
@@ -98,6 +98,32 @@ function recovery.search()
 				if harm then return ("%s: %s with log %d, b %s, c %s"):format(harm, action, own, b.state, c.state), permitted end
 				permitted[action] = permitted[action] + (permit and 1 or 0)
 			end
+		end
+	end
+	return nil, permitted
+end
+
+local function is_newer(log, other)
+	local term, other_term = log.entries:sub(-1), other.entries:sub(-1)
+	return term > other_term or term == other_term and #log.entries > #other.entries
+end
+
+---Tries `recover --cluster` beside each kind of peer. The order compares the logs, so the gate must let the newest one
+---through, and no refusal may send the operator to an older one. Returns the first harm, and the number of permits.
+---@return string?, integer
+function recovery.orders()
+	local permitted = 0
+	for _, own in ipairs(LOGS) do
+		for _, peer in ipairs(PEERS) do
+			local f = facts(own, peer, { state = "down" })
+			f.recovery.ceiling = #own.entries
+			local permit = gate.check(f, { action = "recover", ordered = true })
+			local refusal = select(2, gate.check(f, { action = "recover" })) or ""
+			local newest = peer.log and not is_newer(peer.log, own)
+			local harm = permit and not peer.log and not NO_DATA[peer.state] and "a second cluster"
+				or newest and (not permit or refusal:find "is further ahead") and "the newest log is refused"
+			if harm then return ("%s: log %s beside a %s peer"):format(harm, own.entries, peer.state), permitted end
+			permitted = permitted + (permit and 1 or 0)
 		end
 	end
 	return nil, permitted

@@ -120,38 +120,46 @@ bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
 	return true;
 }
 
-static bool not_ahead(const struct view *v, const struct probe *p, struct why *why)
+/* Refuses if the other node has committed more than this node's log can hold. */
+static bool not_behind(const struct view *v, const struct probe *p, struct why *why)
+{
+	const struct progress *own = &v->recovery.own, *other = &p->progress;
+	double last = own->last > own->committed ? own->last : own->committed;
+	double ceiling = own->revision > v->recovery.ceiling ? own->revision : v->recovery.ceiling;
+
+	if (other->committed > last)
+		return rule_no(why,
+		    "node %s is further ahead (commit index %.0f, this node %.0f); run "
+		    "`etcd-bootstrap recover` on that node to lose fewer writes",
+		    p->key, other->committed, last);
+	if (other->committed < 0 && v->recovery.ceiling > 0 && other->revision > ceiling)
+		return rule_no(why,
+		    "node %s is further ahead (revision %.0f, this node at most %.0f); run "
+		    "`etcd-bootstrap recover` on that node to lose fewer writes",
+		    p->key, other->revision, ceiling);
+	return true;
+}
+
+/* Of a node that is not known to be behind: refuses unless it shows that it has the other's
+ * commits. Its log may still be the longer one. */
+static bool has_commits(const struct view *v, const struct probe *p, struct why *why)
 {
 	const struct progress *own = &v->recovery.own, *other = &p->progress;
 	/* After a later election, the uncommitted entries here may have been replaced. */
 	bool same_leader = other->term >= 0 && other->term <= own->term;
-	double index = same_leader && own->last > own->committed ? own->last : own->committed;
-
-	if (other->committed > index)
-		return rule_no(why,
-		    "node %s is further ahead (commit index %.0f, this node %.0f); run "
-		    "`etcd-bootstrap recover` on that node to lose fewer writes",
-		    p->key, other->committed, index);
-	if (other->committed >= 0)
-		return true;
-	if (other->revision < 0)
-		return rule_no(why,
-		    "node %s may have newer data; compare this node's WAL with the one that "
-		    "`etcd-bootstrap diagnose` on %s shows, stop etcd on the one with the lower "
-		    "WAL term and index, and recover on the other",
-		    p->key, p->key);
 	/* A stopped member's revision is known only after its WAL has been replayed. */
-	if (other->revision <= own->revision || (own->revision < 0 && v->recovery.preliminary))
+	bool pending = own->revision < 0 && v->recovery.preliminary;
+
+	if (other->committed >= 0 && (same_leader || other->committed <= own->committed))
 		return true;
-	if (own->revision < 0)
-		return rule_no(why,
-		    "node %s is at revision %.0f and may be further ahead, because this node's "
-		    "revision is unknown; run `etcd-bootstrap recover` on that node",
-		    p->key, other->revision);
+	if (other->committed < 0 && other->revision >= 0 &&
+	    (pending || other->revision <= own->revision))
+		return true;
 	return rule_no(why,
-	    "node %s is further ahead (revision %.0f, this node %.0f); run `etcd-bootstrap "
-	    "recover` on that node to lose fewer writes",
-	    p->key, other->revision, own->revision);
+	    "node %s may have newer data; compare this node's WAL with the one that "
+	    "`etcd-bootstrap diagnose` on %s shows, stop etcd on the one with the lower WAL term "
+	    "and index (on %s if they are equal), and recover on the other",
+	    p->key, p->key, p->key);
 }
 
 static bool is_survivor(const struct view *v, const struct probe *p)
@@ -250,9 +258,13 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 			    "or use `--override survivors`, which skips every check for better "
 			    "data",
 			    q->key);
-		if (is_survivor(v, q) && !not_ahead(v, q, why))
+		if (is_survivor(v, q) && !not_behind(v, q, why))
 			return false;
 	}
+	/* An order stops the running survivors, and then compares the ends of their logs. */
+	for (size_t i = 0; i < v->nprobes && !p->ordered; i++)
+		if (is_survivor(v, &v->probes[i]) && !has_commits(v, &v->probes[i], why))
+			return false;
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct members *list = &v->probes[i].list;
 		size_t count = voters_with_data(v, list), voters = seen_voters(list);

@@ -32,7 +32,7 @@ struct plan {
 	bool reserve;       /* of NEW: its marker alone, before all else */
 	bool retire;        /* of LEAVE: proposed by a policy, so the rule resize applies */
 	bool restore;       /* of NEW: install the claimed backup instead of starting empty */
-	bool ordered;       /* of REJOIN: by an order, with no operator on this node */
+	bool ordered;       /* REJOIN follows an order; RECOVER issues one */
 };
 
 struct why {
