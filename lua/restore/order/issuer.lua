@@ -20,6 +20,7 @@ local task = require "util.task"
 ---@field private found OrderScope
 ---@field private known Orders
 ---@field private binding boolean?  it may have stopped a serving cluster, so only an operator cancels it
+---@field private server Server?  the command's own, which has the peer port until the command ends
 local issuer = {}
 issuer.__index = issuer
 
@@ -74,13 +75,15 @@ function issuer:save()
 	return order_file.write(self.run.state, self.known, self.order.id)
 end
 
----Cancels the order, which is not complete, and returns a failure.
+---(waits) Cancels the order, which is not complete, and returns a failure.
 ---@param message string
 ---@param failure OrderFailure
 ---@return nil, string, OrderFailure
 function issuer:cancel(message, failure)
-	local ok, problem = order_file.write(self.run.state, orders.cancel(self.known, { self.order.id }))
+	local known = orders.cancel(self.known, { self.order.id })
+	local ok, problem = order_file.write(self.run.state, known)
 	if not ok then return nil, ("%s. The order cannot be cancelled: %s"):format(message, problem), "failed" end
+	self:release(known)
 	return nil, message .. ". No data was changed", failure
 end
 
@@ -138,6 +141,47 @@ function issuer:poll_nodes()
 	end })
 end
 
+-- Serves a response on the peer port, until the result is closed.
+---@private
+---@return table?, string?
+function issuer:serve(response)
+	local serving, message = exchange.serve(self.run, self.facts, response, self.server)
+	return serving and setmetatable({}, { __close = function()
+		if not self.server then serving:close() end
+	end }), message
+end
+
+-- Serves the cancellation until the stopped nodes have fetched it. The supervisor would pass it on too, but the next
+-- command may suspend theirs first, and would then be refused.
+---@private
+function issuer:release(known)
+	local run, deadline = self.run, task.now() + scope.response_time(self.run)
+	local held = tables.filter(self.found.nodes, function(node)
+		return not node.mine and orders.has_stopped(node, self.order)
+	end)
+	local serving <close> = held[1] and self:serve(known)
+	task.map(serving and held or {}, function(node)
+		while task.now() < deadline and ((exchange.fetch(run, node.peer_url) or {}).order or {}).id == self.order.id do
+			task.sleep(POLL_INTERVAL)
+		end
+		return true
+	end)
+end
+
+-- Returns whether the command compares the survivors' logs, and so has to hear from all of them.
+---@private
+function issuer:compares()
+	return self.order.command == "recover" and not self.run.overrides.survivors
+end
+
+-- Returns the listed voters whose logs have yet to be compared. A supervisor may respond although its etcd is down.
+---@private
+function issuer:unheard()
+	return (select(2, orders.majority(self:compares() and self.found.nodes or {}, function(node)
+		return not node.listed or orders.has_stopped(node, self.order)
+	end)))
+end
+
 -- Returns what the order still waits for, and whether it has lost against another. Of two, the lower ID goes on.
 ---@private
 ---@return string?, boolean?
@@ -151,22 +195,17 @@ function issuer:obstacle()
 		end
 		running[#running + 1] = node.state == "running" and node.name or nil
 	end
-	if running[1] and not self.binding then return scope.unable(running) end
+	if running[1] and (not self.binding or self:compares()) then return scope.unable(running) end
 	return not enough and scope.too_few(missing) or nil
 end
 
----(waits) Serves the order, and returns the members that have stopped for it once they are enough. An order that has
----stopped no serving cluster waits for every running member, and is cancelled if it fails.
----@param server Server?  that has the peer port already
----@return table<string, StoppedMember>?  by name
----@return string?, OrderFailure?
-function issuer:await_stop(server)
+-- Serves the order while it waits for nodes. Returns what keeps it from completing, and whether it must stand.
+---@private
+---@return string?, boolean?
+function issuer:collect()
 	local run, order = self.run, self.order
-	local serving, message = exchange.serve(run, self.facts, orders.offer(self.known), server)
-	if not serving then return nil, message, "timeout" end
-	local _ <close> = setmetatable({}, { __close = function()
-		if not server then serving:close() end
-	end })
+	local serving <close>, message = self:serve(orders.offer(self.known))
+	if not serving then return message, true end
 	for _, node in ipairs(self.found.nodes) do
 		if node.mine and order_file.binding(run.state, self.facts.data_dir) then
 			scope.update(node, { order = order, cancelled = {}, stopped = stopped_member(run.place) })
@@ -175,15 +214,30 @@ function issuer:await_stop(server)
 		end
 	end
 	local _ <close> = self:poll_nodes()
-	local deadline = task.now() + (self.binding and run.timeout or scope.response_time(run))
-	local obstacle, lost = self:obstacle()
-	while obstacle and not lost and task.now() < deadline do
+	local responses_due = task.now() + scope.response_time(run)
+	local deadline = self.binding and task.now() + run.timeout or responses_due
+	while true do
+		local obstacle, lost = self:obstacle()
+		local due = obstacle and deadline or self:unheard()[1] and responses_due
+		if lost or not due or task.now() >= due then return obstacle, self.binding end
 		task.sleep(POLL_INTERVAL)
-		obstacle, lost = self:obstacle()
 	end
-	if obstacle and not self.binding then return self:cancel(obstacle, "refused") end
+end
+
+---(waits) Serves the order, and returns the members that have stopped for it once they are enough. An order that has
+---stopped no serving cluster waits for every running member, and is cancelled if it fails.
+---@param server Server?  that has the peer port already
+---@return table<string, StoppedMember>?  by name
+---@return string?, OrderFailure?
+function issuer:await_stop(server)
+	self.server = server
+	local order, obstacle, stands = self.order, self:collect()
+	if obstacle and not stands then return self:cancel(obstacle, "refused") end
 	if obstacle then return nil, obstacle, "timeout" end
-	local stopped = {}
+	local stopped, unheard = {}, self:unheard()
+	if unheard[1] then
+		log.warn(("no response from %s, whose data was not compared and may be newer"):format(table.concat(unheard, ", ")))
+	end
 	for _, node in ipairs(self.found.nodes) do
 		stopped[node.name] = orders.has_stopped(node, order) and node.response.stopped or nil
 	end
