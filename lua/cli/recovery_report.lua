@@ -5,6 +5,14 @@ local terminal = require "util.terminal"
 
 local report = {}
 
+---Returns the remark on a WAL position if the database has later entries, and otherwise "".
+---@param last integer  the WAL's last index
+---@param data DataDir
+---@return string
+function report.beyond_wal(last, data)
+	return (data.applied or 0) > last and (" (compare by index %d, which the database has)"):format(data.applied) or ""
+end
+
 local function row(name, progress, state)
 	return { name, tostring(progress.revision or "-"), tostring(progress.committed or "-"), state }
 end
@@ -22,7 +30,8 @@ local function nodes(f)
 	table.sort(unreachable)
 	local own = f.recovery.progress
 	table.insert(rows, 1, row(f.me.name or "-", own,
-		("this node; its WAL ends at index %d, term %d"):format(own.last or 0, own.term or 0)))
+		("this node; its WAL ends at index %d, term %d"):format(own.last or 0, own.term or 0)
+			.. report.beyond_wal(own.last or 0, f.data_dir)))
 	table.insert(rows, 1, { "NODE", "REVISION", "COMMIT INDEX", "STATE" })
 	return table.concat(terminal.columns(rows), "\n"), terminal.escape(table.concat(unreachable, ", "))
 end
@@ -41,6 +50,16 @@ local UNREACHABLE = [[
 Not compared: %s. Nodes that did not respond may have newer data.
 Make sure that they are down, not cut off by the network.
 If a majority still has its data, start those members instead: that loses nothing.
+]]
+
+local COMPARE = [[
+Warning: any of %s may have acknowledged writes that the others lack, whatever their revisions.
+Compare the WALs first: run `recover` without --yes on each that still has its data.
+Recover on the node whose WAL ends with the highest term, then the highest index.
+]]
+
+local ORDERED = [[
+`recover --cluster --yes` compares the nodes whose supervisors respond, and refuses on one that is behind.
 ]]
 
 local REJOIN = [[
@@ -63,8 +82,9 @@ function report.fork(f)
 end
 
 ---@param f Facts
+---@param context {undecided: string?, supervised: boolean?}  see candidates.undecided
 ---@return string  empty if there is no lost cluster to describe
-function report.text(f)
+function report.text(f, context)
 	local own, data = f.recovery.progress, f.data_dir
 	if f.damaged and f.damaged.rejoin and f.cluster then
 		return REJOIN:format(plan.hex(f.damaged.cluster_id), plan.hex(f.cluster.id))
@@ -76,6 +96,7 @@ function report.text(f)
 		.. (backup and ("Newest backup: %s, at revision %d.\n"):format(backup.name, backup.revision) or "")
 		.. (f.recovery.rolled_back and f.recovery.rolled_back.warning .. "\n" or "")
 		.. (unreachable ~= "" and UNREACHABLE:format(unreachable) or "")
+		.. (context.undecided and COMPARE:format(context.undecided) .. (context.supervised and ORDERED or "") or "")
 end
 
 return report

@@ -10,6 +10,9 @@ local advice = {}
 local FROM_POLICY = "path set " -- command_line repeats these
 local POINT = "to-index to-revision to-time"
 
+---Follows the advice to run a plain `recover`, if that does not know the other survivors.
+advice.COMPARE_WALS = "If several members survive, use the one with the newest WAL, which a dry run on each shows"
+
 ---Returns the operator's command, changed.
 ---@param policy Policy
 ---@param options cli.Options

@@ -15,6 +15,7 @@ local old_data = require "restore.old_data"
 local orders = require "standing.orders"
 local points = require "history.points.points"
 local quorum_log = require "standing.quorum_log"
+local ranking = require "restore.recovery.ranking"
 local request = require "restore.request"
 local restore = require "restore.restore"
 local rollback = require "history.points.rollback"
@@ -126,7 +127,7 @@ end
 -- A node whose etcd is down was not compared with `latest`, so each is left to advise --aside for its own data.
 local function instead_of_order(job)
 	if job.form == "recovery" then
-		return ("make sure that the other nodes stay down, and run `%s`")
+		return ("make sure that the other nodes stay down, and run `%s`. " .. advice.COMPARE_WALS)
 			:format(command(job, { without = "cluster yes", with = { "--yes" } }))
 	end
 	local named = not wants_newest(job)
@@ -203,8 +204,8 @@ local function keep_or_give_up(job, f, node)
 			command_line(policy, "recover", "--cluster", "--yes"), advice.point(policy, job.options, named))
 	end
 	return ("If most members still have their data, start them: that loses nothing. Otherwise make sure that they "
-		.. "stay down, and run `%s` on node %s. To give up the newer writes instead, pass %s in place of latest")
-		:format(command_line(policy, "recover", "--yes"), node.name, named)
+		.. "stay down, and run `%s` on node %s. %s. To give up the newer writes instead, pass %s in place of latest")
+		:format(command_line(policy, "recover", "--yes"), node.name, advice.COMPARE_WALS, named)
 end
 
 local function no_newer_writes(job, f)
@@ -221,17 +222,28 @@ local function no_newer_writes(job, f)
 	return table.concat(parts, ". ")
 end
 
--- Only once the other survivors have stopped is it certain how far each has come.
+-- A survivor reports the end of its log once it has stopped. Of damaged data, only further commits count.
 local function no_survivor_ahead(job, f)
-	local own = f.recovery.progress
+	local own, damaged = f.recovery.progress, nil
+	local logs = { own } ---@type (RaftProgress|Candidate)[]
 	for _, node in ipairs(not job.run.overrides.survivors and job.scope.nodes or {}) do
 		local order, member = (node.response or {}).order, (node.response or {}).stopped
-		local comparable = member and order and order.cluster_id == job.scope.cluster_id
-		if comparable and member.committed > (member.term <= (own.term or 0) and own.last or own.committed) then
-			return ("node %s is further ahead (commit index %d); run `%s` on that node to lose fewer writes")
-				:format(node.name, member.committed, command(job, {}))
+		if member and order and order.cluster_id == job.scope.cluster_id and not node.mine then
+			local other = { name = node.name, committed = member.committed, term = member.term, last = member.committed }
+			if not member.damaged then
+				other.last, logs[#logs + 1] = math.max(member.index, member.committed), other
+			elseif other.committed > (own.committed or 0) and ranking.compare(own, other) == "behind" then
+				damaged = other
+			end
 		end
 	end
+	local best = ranking.newest(logs)[1]
+	if best ~= own then
+		return ("node %s is further ahead (its log ends at index %d, term %d); run `%s` on that node to lose fewer writes")
+			:format(best.name, best.last, best.term, command(job, {}))
+	end
+	return damaged and ("node %s has newer writes (commit index %d), but its data is damaged. To give them up, run `%s`")
+		:format(damaged.name, damaged.committed, command(job, { with = { "--override", "survivors" } }))
 end
 
 -- Describes the newer writes in this node's data. Damaged data may only lack its WAL volume.

@@ -2,7 +2,7 @@
 -- leaves out the checks that need a download, a replay of the WAL or a query through the store.
 -- SPDX-License-Identifier: MIT
 local advice = require "restore.advice"
-local check = require "util.check"
+local candidates = require "restore.recovery.candidates"
 local checks = require "restore.checks"
 local clusters = require "facts.clusters"
 local gate = require "core.gate"
@@ -10,7 +10,6 @@ local plan = require "sdk.plan"
 local rebuild = require "restore.recovery.rebuild"
 local request = require "restore.request"
 local scope = require "restore.order.scope"
-local stored_alarms = require "restore.stored_alarms"
 local succession = require "standing.succession"
 local survey = require "restore.recovery.survey"
 local survivors = require "restore.recovery.survivors"
@@ -31,7 +30,7 @@ local precheck = {}
 ---@field rolled_back RolledBack?  which the recovery would undo
 ---@field revision integer?  of the survivor; an upper bound if its etcd reports none
 ---@field revisions table<string, integer>?  that the survivors have reported, by name
----@field tied string[]?  the names of the best survivors, if several report the same progress
+---@field undecided string?  the nodes that may have the newest log, if there are several; `node` is one of them
 ---@field repeats_rollback boolean?  `latest` stands for a recorded rollback
 
 local function with(base, fields)
@@ -71,44 +70,12 @@ local function surveyed(run, f, cluster_id)
 	return copy
 end
 
-local function is_ahead(progress, other)
-	if progress.committed and other.committed then return progress.committed > other.committed end
-	return (progress.revision or 0) > (other.revision or 0)
-end
-
--- Returns the probes of the members that have data, in the same order on every node.
-local function with_data(f)
-	local list = {}
-	for _, key in ipairs(check.sorted(f.probes)) do
-		local probe = f.probes[key]
-		if probe.cluster_id == f.data_dir.cluster_id and not probe.progress.blank then table.insert(list, probe) end
+local function revisions(f)
+	local by_name = {}
+	for key, probe in pairs(f.probes) do
+		if probe.cluster_id == f.data_dir.cluster_id then by_name[probe.name or key] = probe.progress.revision end
 	end
-	return list
-end
-
-local function furthest_peer(f)
-	local best
-	for _, probe in ipairs(with_data(f)) do
-		local is_peer = probe.peer_url ~= f.me.peer_urls[1]
-		if is_peer and (not best or is_ahead(probe.progress, best.progress)) then best = probe end
-	end
-	return best
-end
-
--- Returns the probes of the usable survivors that have reported this progress.
-local function level_with(run, f, progress)
-	local corrupt = stored_alarms.corrupt(run.place.database) or {}
-	return tables.filter(progress.revision and with_data(f) or {}, function(probe)
-		local id = probe.member_id or (tables.find(probe.members, "name", probe.name) or {}).id
-		return clusters.instance(f.inventory, probe.key) and not corrupt[id]
-			and probe.progress.revision == progress.revision and not is_ahead(progress, probe.progress)
-	end)
-end
-
-local function add_comparison(result, f, tied)
-	result.revisions, result.tied = {}, tied[2] and {}
-	for _, probe in ipairs(with_data(f)) do result.revisions[probe.name or probe.key] = probe.progress.revision end
-	for i, probe in ipairs(result.tied and tied or {}) do result.tied[i] = probe.name or probe.key end
+	return by_name
 end
 
 -- Returns the facts that a peer would gather, as far as they show from here. If this node's data is usable, it counts
@@ -144,19 +111,21 @@ local function gate_refusal(f)
 	return rule == "paused" and f.pause_unknown or message
 end
 
--- Returns the facts of the survivor that loses least, unless a backup loses less.
-local function best_survivor(f, usable)
-	local peer, own, backup = furthest_peer(f), f.recovery, f.recovery.backup
-	local needed = backup and backup.needed or 0
-	local reach = { committed = own.progress.committed, revision = own.progress.revision or own.ceiling }
-	if peer and (not usable or is_ahead(peer.progress, reach)) then
-		local there = seen_from(f, peer, usable)
-		if there.recovery.ceiling >= needed then return there end
+-- Returns the facts of the first candidate that responds, unless a backup loses less. The gate refuses a node that
+-- cannot show that it has another's commits, so one that it accepts is preferred.
+local function first_survivor(f, list, usable)
+	local first
+	for _, one in ipairs(list) do
+		local there = one.mine and f or one.probe and seen_from(f, one.probe, usable)
+		if there and there.recovery.ceiling >= (f.recovery.backup or { needed = 0 }).needed then
+			if select(3, gate.check(there, plan.of("recover", "recommended"))) ~= "survivors" then return there end
+			first = first or there
+		end
 	end
-	return usable and own.ceiling >= needed and f or nil
+	return first
 end
 
----(waits) Checks a recovery on the best survivor. Returns nil if there is none, or a backup has newer data.
+---(waits) Checks a recovery on a survivor that may be the best. Returns nil if there is none, or a backup is newer.
 ---@param run Run
 ---@param f SurveyFacts
 ---@param cluster_id Id
@@ -164,24 +133,20 @@ end
 ---@return Precheck?
 function precheck.recovery(run, f, cluster_id, usable)
 	local here = surveyed(run, f, cluster_id)
-	local best = best_survivor(here, usable)
+	local list = candidates.find(run, here, usable)
+	local best = first_survivor(here, list, usable)
 	if not best then return nil end
 	local stop_all = tables.any(f.probes, function(probe) return probe.passed_over end) or nil
-	local tied = stop_all and {} or level_with(run, here, best.recovery.progress)
-	-- Every node must name the same one of them.
-	if tied[2] and tied[1].peer_url ~= f.me.peer_urls[1] then best = seen_from(here, tied[1], usable) end
 	local result = { kind = "recovery", node = best ~= here and best.me.name or nil, stop_all = stop_all,
 		rolled_back = best.recovery.rolled_back, revision = best.recovery.progress.revision or best.recovery.ceiling,
-		refusal = gate_refusal(stop_all and alone(best) or best) }
-	add_comparison(result, here, tied)
+		refusal = gate_refusal(stop_all and alone(best) or best), revisions = revisions(here),
+		undecided = not stop_all and candidates.undecided(list) or nil }
 	if not result.refusal and best == here then
 		local binary, message = rebuild.tools(run)
 		result.refusal = not binary and message or nil
 	end
 	if result.refusal then return result end
 	local job = new_job(run, best, "recovery", {})
-	job.facts = with(best, { recovery = with(best.recovery, { progress = with({ committed = 0, last = 0 },
-		best.recovery.progress) }) })
 	local refusal = checks.refusal(job, "observed")
 	result.cluster_attempt = not (refusal or stop_all and gate_refusal(best)) and command_of(job) or nil
 	refusal = refusal or silent_majority(job)

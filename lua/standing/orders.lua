@@ -35,6 +35,7 @@ local orders = {}
 ---@field committed integer
 ---@field revision integer  of its database
 ---@field ceiling integer  the highest revision that its WAL can lead to
+---@field damaged boolean?  no recovery can use its data
 
 ---@class OrderResponse : Orders  What a node serves on its peer port while its etcd is stopped.
 ---@field issuing boolean?  the command that issued the order is serving it
@@ -67,7 +68,8 @@ local ORDER = {
 	id = ID, cluster_id = ID, successor = ID, command = { check.one_of("restore", "recover"), needed = true },
 	node = TEXT, peer_url = TEXT, committed = check.boolean, complete = check.boolean, limits = { limits, default = {} },
 }
-local STOPPED = { term = count, index = count, committed = count, revision = count, ceiling = count }
+local STOPPED = { term = count, index = count, committed = count, revision = count, ceiling = count,
+	damaged = check.boolean }
 
 ---Returns the valid parts of a decoded document.
 ---@param document any

@@ -72,7 +72,7 @@ local function running(cluster_id, revision)
 end
 
 local function stopped(member, cluster_id)
-	member = build.with({ term = 2, committed = 50, revision = REVISION }, member)
+	member = build.with({ term = 2, index = 50, committed = 50, revision = REVISION }, member)
 	return function() b.response = { order = { cluster_id = cluster_id or OLD }, stopped = member } end
 end
 
@@ -255,7 +255,18 @@ local LIMITS = {
 	["recovery stopped"] = {
 		{ "accepts commits of its own term that its WAL holds", PASSES, stopped { committed = 60 } },
 		{ "refuses further commits of a later term", refused "further ahead", stopped { term = 3, committed = 51 } },
-		{ "accepts a later term without further commits", PASSES, stopped { term = 3 } },
+		{ "refuses a later term without further commits", refused "further ahead", stopped { term = 3 } },
+		{ "refuses a longer log without further commits", refused "b is further ahead.*index 61", stopped { index = 61 } },
+		{ "accepts an equal log", PASSES, stopped { index = 60 } },
+		{ "accepts a longer log of an earlier term", PASSES, stopped { term = 1, index = 70 } },
+		{ "accepts a longer log in damaged data", PASSES, stopped { term = 3, index = 61, damaged = true } },
+		{ "sends nobody to damaged data", refused "damaged.*%-%-override survivors", stopped { committed = 61, damaged = true } },
+		{ "counts the entries that only its database has", PASSES, stopped { index = 65 },
+			function() f.recovery.progress.committed = 70 end },
+		{ "names the newest of several logs", refused "node c is", stopped { index = 61 }, function()
+			table.insert(job.scope.nodes, { name = "c",
+				response = { order = b.response.order, stopped = { term = 2, index = 62, committed = 50 } } })
+		end },
 		{ "ignores a survivor of another cluster", PASSES, stopped({ committed = 61 }, "8") },
 		{ "yields to --override survivors", PASSES, ahead, function() job.run.overrides.survivors = true end },
 	},

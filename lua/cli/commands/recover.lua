@@ -1,5 +1,6 @@
 -- The `recover` command: creates a new cluster from a survivor of quorum loss, or rejoins that cluster.
 -- SPDX-License-Identifier: MIT
+local candidates = require "restore.recovery.candidates"
 local checks = require "restore.checks"
 local cluster_report = require "cli.cluster_report"
 local clusters = require "facts.clusters"
@@ -31,8 +32,10 @@ local RUNNING = "etcd is running on this node; stop its service, then run this c
 local abort = exit.aborter "cannot recover: "
 
 -- Returns a permit, or logs the refusal.
-local function authorize(run, f, action)
-	local permit, message, rule = gate.check(f, plan.of(action, "requested by an operator"), run.overrides)
+local function authorize(run, f, options)
+	local action = options.rejoin and "rejoin" or "recover"
+	local wanted = plan.of(action, "requested by an operator", { ordered = options.cluster })
+	local permit, message, rule = gate.check(f, wanted, run.overrides)
 	if permit then return permit end
 	if rule == "paused" then message = f.pause_unknown or message end
 	local rejoin = action == "recover" and f.successor and f.cluster
@@ -58,10 +61,12 @@ local function review(run, f, options)
 	if f.fork and options.rejoin then
 		io.stdout:write(report.fork(f)):flush()
 	elseif f.successor or f.damaged or not options.rejoin then
-		io.stdout:write(report.text(f)):flush()
+		local undecided = f.recovery.ceiling and candidates.undecided(candidates.find(run, f, true))
+		local supervised = takeover.offered(run.policy.state_dir)
+		io.stdout:write(report.text(f, { undecided = undecided, supervised = supervised })):flush()
 	end
 	f.recovery.preliminary = true
-	if not authorize(run, f, options.rejoin and "rejoin" or "recover") then return exit.REFUSED end
+	if not authorize(run, f, options) then return exit.REFUSED end
 	local no_room = options.rejoin and f.order and join_check.room(run.place, f)
 	if options.rejoin then return no_room and abort(exit.REFUSED, no_room) or nil end
 	if options.cluster then
@@ -93,7 +98,7 @@ local function recover(node, run, first, binary, options)
 	if not announcement then return abort(exit.FAILED, message) end
 	local before = survey.take(run, first.recovery.progress)
 	before.recovery.preliminary = true
-	local permit = authorize(run, before, "recover")
+	local permit = authorize(run, before, options)
 	if not permit then return exit.REFUSED end
 	local staged, stage_error = rebuild.stage(run, before, permit, binary)
 	if not staged then return abort(exit.FAILED, stage_error) end
@@ -104,7 +109,7 @@ local function recover(node, run, first, binary, options)
 			.. "the old data is still in place")
 	end
 	f.recovery.ceiling, f.recovery.alive = staged.revision, alive
-	permit = authorize(run, f, "recover")
+	permit = authorize(run, f, options)
 	if not permit then return exit.REFUSED end
 	local status
 	local id, install_error = rebuild.install(run, f, permit, staged, query, options.cluster and function(record)
@@ -122,9 +127,9 @@ local function recover(node, run, first, binary, options)
 	return exit.OK, id
 end
 
-local function rejoin(run, first)
+local function rejoin(run, first, options)
 	local f = survey.take(run)
-	local permit = authorize(run, f, "rejoin")
+	local permit = authorize(run, f, options)
 	if not permit then return exit.REFUSED end
 	local id, message = rebuild.rejoin(run, f, permit)
 	if not id then return abort(exit.FAILED, message) end
@@ -148,7 +153,7 @@ local function act(policy, options)
 	if not ok then return abort(exit.FAILED, message) end
 	if observe.disk(run).locked then return abort(exit.REFUSED, RUNNING) end
 	local id
-	if options.rejoin then status = rejoin(run, f) else status, id = recover(node, run, f, binary, options) end
+	if options.rejoin then status = rejoin(run, f, options) else status, id = recover(node, run, f, binary, options) end
 	installer.discard(run.place)
 	if status == exit.OK and not node.supervised then
 		log.info(("recover has finished; now %s on this node"):format(generated_job.advise_start(run)))

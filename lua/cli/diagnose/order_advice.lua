@@ -27,6 +27,7 @@ end
 local function run_it(result)
 	return ("run `%s` on %s. Without --yes, that only shows what would be lost")
 		:format(result.cluster_command or result.command, result.node and "node " .. result.node or "this node")
+		.. (result.undecided and ". " .. advice.COMPARE_WALS or "")
 end
 
 -- Returns the step for a successor that has lost quorum, if one of its members can recover it.

@@ -149,10 +149,15 @@ end
 ---@field tied boolean?  `node` holds only if the comparison in `first` finds no better one
 
 -- A revision counts only the writes that a member knows to be committed, and no node can read another's WAL.
-local function compare_wals(names)
-	return ("choose the node: %s report the same revision, but some may lack acknowledged writes. Compare the line `WAL` "
-		.. "of this report on each. Take the highest term, then the highest last index, then the first in this list")
-		:format(table.concat(names, ", "))
+local function compare_wals(f, result)
+	local text = ("choose the node: any of %s may have acknowledged writes that the others lack, whatever their "
+		.. "revisions. Compare the line `WAL` of this report on each that still has its data. Take the highest term, then "
+		.. "the highest last index"):format(result.undecided)
+	if not (f.supervisor or {}).running then
+		return text .. ". Then stop the service on that node, and start it again afterwards"
+	end
+	return text .. ". `recover --cluster --yes` also compares the nodes whose supervisors respond"
+		.. (result.cluster_command and "" or ", but needs most of those that are not terminated or empty")
 end
 
 ---@return NextStep
@@ -160,10 +165,7 @@ local function next_step(run, f, result)
 	local step = { kind = result.kind, refusal = result.refusal }
 	step.command = not step.refusal and (result.cluster_command or result.command) or nil
 	if result.kind == "recovery" or step.command and result.cluster_command then step.node = result.node or f.me.name end
-	if step.command and result.tied then
-		step.tied, step.first = true, compare_wals(result.tied)
-			.. (result.stop and ". Then stop the service on that node, and start it again afterwards" or "")
-	end
+	if step.command and result.undecided then step.tied, step.first = true, compare_wals(f, result) end
 	if step.tied or result.cluster_command or not step.command then return step end
 	if result.stop_all then
 		step.first = ("stop the service on every node, and start it again on %s afterwards"):format(step.node)

@@ -4,6 +4,7 @@ local etcd = require "core.etcd"
 local json = require "core.json"
 local installer = require "etcd.storage.installer"
 local overview = require "report.status"
+local recovery_report = require "cli.recovery_report"
 local report = require "report.plan"
 local terminal = require "util.terminal"
 
@@ -107,9 +108,7 @@ local function recommend_recovery(lines, d)
 	local condition, best = "only if most members have lost their data for good, ", d.survivors[1]
 	if d.moved then condition = "only if most members cannot return to their registered peer URLs with their data, " end
 	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
-	-- A survivor that reports no revision is listed last, but may be the furthest ahead.
-	local ranked = best and (not d.survivors[2] or d.survivors[#d.survivors].revision)
-	local node = d.step and d.step.node or ranked and best.name
+	local node = d.step and d.step.node or best and not d.survivors[2] and best.name
 	if d.step and d.step.tied then node = ("the node with the newest WAL (on %s if all are equal)"):format(node) end
 	table.insert(lines, ("\n%srun the command below on %s. It rebuilds the cluster from that node's data. Without --yes, "
 		.. "it only shows what may be lost"):format(condition,
@@ -163,7 +162,9 @@ local function tell_disk(say, d)
 	local f = d.facts
 	say("node", told_me(f.me))
 	say("data", told_data(f.data_dir))
-	if f.data_dir.state == "member" then say("WAL", d.log and told_log(d.log) or d.log_why) end
+	if f.data_dir.state == "member" then
+		say("WAL", d.log and told_log(d.log) .. recovery_report.beyond_wal(d.log.index, f.data_dir) or d.log_why)
+	end
 	if f.data_dir.claim then say("pending", told_claim(f.data_dir.claim)) end
 	if d.asides > 0 then
 		say("old data", ("%s/member.aside-* (%d found, limit %d); delete the directories that you no longer need"):format(

@@ -28,13 +28,6 @@ local state_of = private() -- a timeout of the marker
 
 local ROUTE = "/recovery"
 
----@class RaftProgress  A missing field is unknown.
----@field committed integer?  the commit index
----@field revision integer?  at the commit index
----@field term integer?  another member's current term; for this node, the term of its last entry
----@field last integer?  the index of this node's last entry
----@field blank boolean?  it has no data, like a joiner that has received nothing
-
 ---@class RecoveryFacts
 ---@field progress RaftProgress  of this node
 ---@field competitor string?  another node that is running `recover`

@@ -19,6 +19,7 @@ local points = require "history.points.points"
 local private = require "util.private"
 local protobuf = require "etcd.protobuf"
 local raft_requests = require "etcd.raft_requests"
+local ranking = require "restore.recovery.ranking"
 local replay = require "restore.recovery.replay"
 local stored_alarms = require "restore.stored_alarms"
 local tables = require "util.tables"
@@ -244,13 +245,7 @@ local function candidates(run, f, lost)
 	return list
 end
 
-local function further(a, b)
-	if (a.revision or -1) ~= (b.revision or -1) then return (a.revision or -1) > (b.revision or -1) end
-	if (a.applied or -1) ~= (b.applied or -1) then return (a.applied or -1) > (b.applied or -1) end
-	return (a.name or "") < (b.name or "")
-end
-
--- (waits) Who is left, who has come furthest first.
+-- (waits) Who is left, the highest revision first.
 ---@return Survivor[]
 function survivors.rank(run, f, lost)
 	local list = candidates(run, f, lost)
@@ -261,7 +256,7 @@ function survivors.rank(run, f, lost)
 		for key, value in pairs(said or { why = why }) do one[key] = value end
 		return one
 	end)
-	table.sort(list, further)
+	ranking.sort(list)
 	return list
 end
 
@@ -270,7 +265,7 @@ end
 ---@param revisions table<string, integer>  by name
 function survivors.add_revisions(list, revisions)
 	for _, one in ipairs(list) do one.revision = one.revision or revisions[one.name] end
-	table.sort(list, further)
+	ranking.sort(list)
 end
 
 return survivors

@@ -11,6 +11,7 @@ local testing = require "testing.facts"
 
 local ALONE = { a = "no-quorum", b = "refused", c = "refused" }
 local DEAD = { b = "dead", c = "dead" }
+local FIVE, THREE_DEAD = { "a", "b", "c", "d", "e" }, { c = "dead", d = "dead", e = "dead" }
 local DAMAGED = { state = "person", person = "it is damaged", last_exit = { class = "data", reason = "damaged", at = 1 } }
 local AHEAD = { header = { revision = "20" }, raftIndex = "30", raftTerm = "1" }
 
@@ -40,7 +41,20 @@ local CASES = {
 	["has the WALs compared if survivors report the same revision"] = {
 		{ me = "b", members = { "a", "b", "c", "d", "e" }, machines = { c = "dead", d = "dead", e = "dead" }, supervisor = {},
 			answers = { a = "no-quorum", b = "no-quorum" } },
-		"recover --cluster", has = "newest WAL %(on a if all are equal.*a, b report the same revision" },
+		"recover --cluster", has = "newest WAL %(on a if all are equal.*any of a, b may have" },
+	["has the WALs compared after this node's etcd was stopped"] = {
+		{ members = FIVE, machines = THREE_DEAD, disk = "member", answers = { b = "no-quorum" } },
+		"recover", has = "newest WAL.*any of a, b may have", lacks = "%-%-cluster" },
+	["has the WALs compared if the other survivor's etcd is stopped"] = {
+		{ members = FIVE, machines = THREE_DEAD, supervisor = {}, answers = { a = "no-quorum", b = "refused" } },
+		"recover", has = "newest WAL.*any of a, b may have.*%-%-cluster" },
+	["has the WALs compared if the other survivor reports a lower revision"] = {
+		{ members = FIVE, machines = THREE_DEAD, answers = { a = "no-quorum", b = "no-quorum" },
+			http = { ["http://10.0.0.12:2379/v3/maintenance/status"] = { header = { revision = "6" }, raftIndex = "9" } } },
+		"recover", has = "newest WAL.*any of a, b may have" },
+	["names a lone survivor"] = {
+		{ members = FIVE, machines = THREE_DEAD, answers = { a = "no-quorum", b = "waiting" } },
+		"recover", has = "below on a%.", lacks = "Compare" },
 	["claims no ranking if no survivor has reported a revision"] = {
 		{ disk = "member", machines = DEAD }, "recover", lacks = "highest" },
 	["checks the survivor's command from a damaged node"] = {

@@ -84,9 +84,10 @@ It rebuilds the cluster from that node's data. Without --yes, it only shows what
 ]])
 	end)
 
-	it("names the first survivor only if every survivor reports its revision", function()
+	it("names a survivor without the checks only if it is the only one", function()
 		says(found { lost = LOST.lost, survivors = { LOST.survivors[1], { name = "c", revision = 6 } } },
-			"run the command below on b.")
+			"run the command below on the node with the highest WAL term and index.")
+		says(found { lost = LOST.lost, survivors = { LOST.survivors[1] } }, "run the command below on b.")
 	end)
 
 	it("refers to the WAL if no survivor reports its revision", function()

@@ -41,7 +41,7 @@ local function advised(w)
 		local index, term = text:match "\nWAL +last index (%d+), term (%d+)"
 		ends[NODES[i]] = tonumber(term) << 32 | tonumber(index)
 	end
-	for name in (texts[1]:match "choose the node: ([%l, ]-) report the same revision" or ""):gmatch "%l" do
+	for name in (texts[1]:match "choose the node: any of ([%l, ]-) may have" or ""):gmatch "%l" do
 		if ends[name] > ends[node] then node = name end
 	end
 	return node, ("`%s --yes`"):format(texts[1]:match "\n    (etcd%-bootstrap recover[^\n]*)")

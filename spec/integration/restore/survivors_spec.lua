@@ -51,6 +51,23 @@ describe("recover", function()
 		w:must_get("c", "k", "saved")
 	end)
 
+	world.it("warns beside a survivor with a longer WAL, and with --cluster sends the operator there", function(w)
+		history.configure(w)
+		w.policy.backup = nil
+		kept.founded(w, "a b c d")
+		w:lead("c", "a b c d")
+		w:kill "a"
+		assert(w:put("c", "k", "acknowledged"))
+		history.kill(w, "b c d")
+		w:list { "a", "b", { "c", state = "dead" }, { "d", state = "dead" }, desired = 2 }
+		kept.keep(w, "a"):says "starting etcd"
+		assert.matches("any of a, b may have.*Compare the WALs.*%-%-cluster", command(w, "a", 4, "recover"))
+		kept.keep(w, "b"):says "starting etcd"
+		assert.matches("node b is further ahead", command(w, "a", 4, "recover", "--cluster", "--yes"))
+		command(w, "b", 0, "recover", "--cluster", "--yes")
+		w:must_get("a", "k", "acknowledged")
+	end)
+
 	world.it("refuses after a rollback of the disk while a backup from before it holds more", function(w)
 		history.configure(w)
 		w:founded "a"
