@@ -25,7 +25,10 @@ local REPEAT_AFTER = 30 -- seconds
 ---@field taken table<string, number>?  when each step was last taken
 ---@field views ChaosView[]?  the last diagnoses
 
-local function furthest(views)
+---Returns the node whose `diagnose` shows the newest WAL; the first, if several do.
+---@param views {node: string, output: string}[]
+---@return string?
+function operator.furthest(views)
 	local best, name = -1, nil
 	for _, view in ipairs(views) do
 		local index, term = view.output:match "\nWAL +last index (%d+), term (%d+)"
@@ -41,7 +44,7 @@ local function targets(self, truth, me, step)
 		return lists.contains(step.nodes, seen) or ({
 			["all"] = true, ["others"] = seen ~= me, ["own cluster"] = seen.cluster == me.cluster,
 			["stopped"] = not seen.service, ["healthy"] = seen.serves, ["diverged"] = seen.faults.diverged,
-			["furthest"] = node.name == furthest(self.views),
+			["furthest"] = node.name == operator.furthest(self.views),
 		})[step.place]
 	end)
 end

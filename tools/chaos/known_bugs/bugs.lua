@@ -8,7 +8,7 @@
 ---@field patterns string[]  each must match the start of a printed note or violation, whose lines are joined by spaces
 ---@field step string?  the last step that is played, if other bugs end in the same violation
 
-local V0_3, V0_4, V0_5, V0_6 = "536813d2", "72e3b77b", "3e816bb4", "245bbb58"
+local V0_3, V0_4, V0_5, V0_6, V0_7 = "536813d2", "72e3b77b", "3e816bb4", "245bbb58", "2cd1d6fc"
 
 ---@type KnownBug[]
 return {
@@ -152,5 +152,15 @@ return {
 		finds = "With two damaged nodes, the printed `recover --cluster` is refused.",
 		release = V0_5, settings = { SCENARIO = "disaster", SEED = 11 },
 		patterns = { "invariant 12 %(dead advice%): `[^`]*recover [^`]*%-%-cluster[^`]*` is refused" },
+	},
+	{
+		finds = "With its etcd stopped, `diagnose` names the survivor that lacks an acknowledged write.",
+		release = V0_7, settings = { SCENARIO = "quorum_loss", SEED = 11 },
+		patterns = { "invariant lost: " },
+	},
+	{
+		finds = "`recover --cluster` succeeds on the survivor that lacks an acknowledged write.",
+		release = V0_7, settings = { SCENARIO = "quorum_loss", SEED = 12 },
+		patterns = { "invariant lost: " },
 	},
 }

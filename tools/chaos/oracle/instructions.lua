@@ -82,6 +82,7 @@ local function referents(truth, text)
 end
 
 local function locate(truth, text)
+	if text:find "the node with the newest wal" then return "furthest", {} end
 	local named = named_after_on(truth, text)
 	if named then return "named", named end
 	for _, row in ipairs(PLACES) do

@@ -4,9 +4,12 @@
 local datadir = require "etcd.storage.datadir"
 local fs = require "core.fs"
 local lists = require "tools.chaos.lists"
+local uneven_logs = require "tools.chaos.scenarios.quorum_loss.uneven_logs"
 local world = require "spec.integration.world"
 
 local generator = {}
+
+local VERSIONS = { "3.6", "3.5", "3.7", "3.4" }
 
 local function place(fleet, name)
 	local node = fleet:node(name)
@@ -114,13 +117,16 @@ local FAULTS = {
 	{ "the marker's store is down", marker_outage },
 	{ "two operators at once", two_operators },
 	{ "a second recovery before the first has started", second_recovery },
+	{ "diagnose on the shorter WAL", uneven_logs.diagnose, uneven = true },
+	{ "--cluster on the shorter WAL", uneven_logs.order, uneven = true, command = "supervise" },
 }
 
 ---@param seed integer
 ---@return ChaosSetup
 function generator.setup(seed)
 	local fault, command = lists.by_seed(FAULTS, seed)
-	return { command = command, fault = fault, own_disks = fault[2] == full_disk }
+	local version = fault.uneven and VERSIONS[(seed - 1) // #FAULTS % #VERSIONS + 1]
+	return { command = fault.command or command, version = version, fault = fault, own_disks = fault[2] == full_disk }
 end
 
 ---(waits) Adds the emptied node c and the other survivor to the recovered cluster, as the runbook says.
@@ -131,7 +137,7 @@ function generator.rejoin(fleet, name, other)
 	ensure_started(fleet, name)
 	fleet:wipe(fleet:node "c")
 	ensure_started(fleet, "c")
-	expect(start_recover(fleet, other, { "--rejoin", "--yes" }), 0)
+	if not fleet.world:asides(other)[1] then expect(start_recover(fleet, other, { "--rejoin", "--yes" }), 0) end
 	ensure_started(fleet, other)
 end
 

@@ -5,6 +5,7 @@ local canary = require "tools.chaos.canary"
 local datadir = require "etcd.storage.datadir"
 local fs = require "core.fs"
 local generator = require "tools.chaos.scenarios.quorum_loss.generator"
+local world = require "spec.integration.world"
 
 local invariants = {}
 
@@ -13,7 +14,13 @@ local invariants = {}
 function invariants.check(trial)
 	local w = trial.world
 	assert(canary.verify(trial, "a b c", "alive") ~= trial.lost, "the cluster ID was reused")
-	for i = 1, trial.written do w:must_get("c", "key" .. i, "v") end
+	for i = 1, trial.written do
+		local value = world.wait(function()
+			local found, message = w:get("c", "key" .. i)
+			return not message and (found or ""), message
+		end, 30, "c serves reads")
+		if value ~= "v" then trial:fail("lost", "acknowledged write %d of %d is lost", i, trial.written) end
+	end
 	for survivor in ("a b"):gmatch "%S" do
 		local at, aside = generator.place(trial.fleet, survivor), assert(w:asides(survivor)[1], "the old data is gone")
 		assert(fs.stat(("%s/%s/snap/db"):format(at.path, aside)), "the old database is gone")

@@ -1,9 +1,11 @@
 -- A cluster of four loses c and d under write load, and an operator runs `recover` on a survivor despite another fault.
+-- uneven_logs.lua describes the seeds with five members.
 -- SPDX-License-Identifier: MIT
 local canary = require "tools.chaos.canary"
 local datadir = require "etcd.storage.datadir"
 local generator = require "tools.chaos.scenarios.quorum_loss.generator"
 local invariants = require "tools.chaos.scenarios.quorum_loss.invariants"
+local uneven_logs = require "tools.chaos.scenarios.quorum_loss.uneven_logs"
 local world = require "spec.integration.world"
 
 ---@class QuorumLossTrial: CanaryTrial
@@ -48,11 +50,13 @@ function scenario.start(trial)
 		return ("file { path = %q }"):format(trial.fleet.share:path(node.name) .. "/marker.json")
 	end
 	w.etcd.probe_timeout = "2"
-	w:list { "a", "b", "c", "d" }
-	trial.fleet:start "a b c d"
-	trial.lost = w:converge "a b c d"
+	local uneven = trial.setup.fault.uneven
+	local names = { "a", "b", "c", "d", uneven and "e" }
+	w:list(names)
+	trial.fleet:start(table.concat(names, " "))
+	trial.lost = w:converge(table.concat(names, " "))
 	w:must_put("a", canary.KEY, "alive")
-	trial.written = lose_quorum(trial)
+	trial.written = (uneven and uneven_logs.lose_quorum or lose_quorum)(trial)
 	canary.watch(trial)
 end
 
@@ -63,6 +67,7 @@ end
 function scenario.play(trial, _, fault)
 	local name, other = best_first(trial.fleet)
 	if fault(trial.fleet, name, other) then name, other = other, name end
+	if trial.setup.fault.uneven then trial.world:list { "a", "b", "c" } end
 	generator.rejoin(trial.fleet, name, other)
 	invariants.check(trial)
 end
