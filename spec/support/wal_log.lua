@@ -22,7 +22,10 @@ function wal_log.entry(term, index, data, entry_type)
 end
 
 function wal_log.commit(index) return { STATE, message(1, 1, 3, index) } end
+function wal_log.vote(term, committed) return { STATE, message(1, term, 2, 1, 3, committed) } end
 function wal_log.snapshot(term, index) return { SNAPSHOT, message(1, index, 2, term) } end
+
+wal_log.SNAPSHOT_FILE = message(1, core.sum "members", 2, "members")
 
 ---Returns the frames of records {type, data}, and the checksum that follows `sum`.
 function wal_log.frames(records, sum)

@@ -10,6 +10,7 @@
 #include "runtime/core.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -27,7 +28,10 @@ enum { PATHS = 1, OPEN, SNAPSHOTS };
 struct told {
 	uint64_t term, index, committed;
 	uint64_t v2, v2_asked; /* the last entries with a request of the second API */
+	uint64_t base;         /* the last committed snapshot that the entries cannot rebuild */
+	uint64_t next_base;    /* such a snapshot that is not committed yet */
 	bool metadata, entry, state;
+	bool restored; /* only a restore records a vote in term 1, which has no election */
 };
 
 /* The number of that field in a message's first bytes, 0 where it has none there. */
@@ -77,6 +81,14 @@ static void second_api(const struct record *r, struct told *t)
 		t->v2_asked = t->index;
 }
 
+/* Returns whether a snapshot is from a restore or from the leader, not from this WAL's entries. */
+static bool is_imported(const struct record *r, const struct told *t)
+{
+	uint64_t index = number_in(r, 1), term = number_in(r, 2);
+
+	return index > t->index || term > t->term || (t->restored && term == 1);
+}
+
 /* Note what a sound record says. */
 static void note(lua_State *L, const struct record *r, struct told *t)
 {
@@ -90,14 +102,19 @@ static void note(lua_State *L, const struct record *r, struct told *t)
 		t->entry = true;
 		t->term = number_in(r, 2);
 		t->index = number_in(r, 3);
+		if (t->index <= t->next_base)
+			t->next_base = 0; /* etcd crashed, and then caught up without it */
 		if (number_in(r, 1) != CONF_CHANGE)
 			second_api(r, t);
 		break;
 	case STATE:
 		t->state = true;
 		t->committed = number_in(r, 3);
+		t->restored = t->restored || (number_in(r, 1) == 1 && number_in(r, 2) != 0);
 		break;
 	case SNAPSHOT:
+		if (is_imported(r, t))
+			t->next_base = number_in(r, 1);
 		snprintf(name, sizeof name, "%016" PRIx64 "-%016" PRIx64, number_in(r, 2),
 		    number_in(r, 1));
 		lua_pushstring(L, name);
@@ -106,6 +123,8 @@ static void note(lua_State *L, const struct record *r, struct told *t)
 	default:
 		break;
 	}
+	if (t->next_base && t->next_base <= t->committed)
+		t->base = t->next_base;
 }
 
 static bool unchanged(const struct segment *g)
@@ -178,6 +197,7 @@ static void push_found(
 	set_number(L, "term", t->term, t->entry);
 	set_number(L, "index", t->index, t->entry);
 	set_number(L, "committed", t->committed, t->state);
+	set_number(L, "base", t->base, t->base > 0);
 	set_number(L, "v2", t->v2, t->v2 > 0);
 	set_number(L, "v2_asked", t->v2_asked, t->v2_asked > 0);
 	put_boolean(L, "metadata", t->metadata);
@@ -293,6 +313,21 @@ static int wal_records(lua_State *L)
 	return 1;
 }
 
+/* wal.locked(path) -> boolean | nil, message, code
+ *
+ * It takes no lock, because etcd exits if it cannot get its own at once. */
+static int wal_locked(lua_State *L)
+{
+	const char *path = luaL_checkstring(L, 1);
+	struct flock lock = { .l_type = F_RDLCK, .l_whence = SEEK_SET };
+	struct segment *g = push_segment(L, NUMBERS);
+
+	if (!frame_open(g, path, false) || fcntl(g->fd, F_GETLK, &lock) != 0)
+		return fail(L, "io", "cannot check the lock on %s: %s", path, strerror(errno));
+	lua_pushboolean(L, lock.l_type != F_UNLCK);
+	return 1;
+}
+
 /* wal.sum(text, previous) -> integer */
 static int wal_sum(lua_State *L)
 {
@@ -307,6 +342,7 @@ static int wal_sum(lua_State *L)
 int luaopen_core_wal(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
+		{ "locked", wal_locked },
 		{ "reader", wal_reader },
 		{ "records", wal_records },
 		{ "sound", wal_sound },

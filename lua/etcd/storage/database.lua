@@ -6,6 +6,7 @@
 -- What a transaction can reach is not written over before it is replaced by the next but one.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
+local fs = require "core.fs"
 local json = require "core.json"
 local net = require "core.net"
 
@@ -128,6 +129,14 @@ function database.applied(path)
 		if value == false then return 0 end
 		return value and #value == 8 and string.unpack(">i8", value) or nil
 	end)
+end
+
+---Returns whether the file is missing or empty, so that etcd would create a new database.
+---@param path string
+---@return boolean
+function database.is_absent(path)
+	local stat, _, code = fs.stat(path)
+	return code == "missing" or stat ~= nil and stat.type == "file" and stat.size == 0
 end
 
 ---Returns whether the file can be read, and lacks the meta pages that bbolt needs to open it. An empty file is valid.

@@ -137,7 +137,7 @@ end
 
 -- The last entry that the database knows of -> its index, 0 where there is no database | nil: not known
 local function applied(place)
-	if not fs.stat(place.database) then return 0 end
+	if db.is_absent(place.database) then return 0 end
 	return (db.applied(place.database))
 end
 
@@ -219,8 +219,16 @@ local function received_nothing(place, dir, names)
 	return not tables.any(fs.list(place.snap) or {}, function(name) return name:find "%.snap" end)
 end
 
+-- Without a snapshot file, etcd before 3.7 would start, and serve only the keys that are in the WAL.
+local function lost_database(place, dir, names)
+	local lost = dir.applied == 0 and wal.needs_database(place.wal, names, place.snap) and not db.written(place.database)
+	return lost and ("the database %s is missing or empty, and the WAL lacks the keys that came from a restore, a "
+		.. "recovery or the leader's snapshot"):format(place.database) or nil
+end
+
 local function look_at_log(place, dir, names, last)
-	local damage = idle(place) and wal.damage(place.wal, names, place.snap, dir.applied)
+	local damage = idle(place)
+		and (wal.damage(place.wal, names, place.snap, dir.applied) or lost_database(place, dir, names))
 	if damage and idle(place) then return "damaged", damage end
 	local log, why, code = wal.read(place.wal, names)
 	if not log then return code and "unknown" or "damaged", why end
@@ -287,7 +295,7 @@ local function look(place, dir, last)
 	if not stat and code ~= "missing" then return "unknown", why end
 	local database = stat ~= nil
 	dir.locked = database and fs.locked(place.database) == true
-	dir.applied = not database and 0 or db.applied(place.database)
+	dir.applied = not database and 0 or applied(place)
 	if names[1] then return look_at_log(place, dir, names, last) end
 	if is_log then
 		return "damaged", ("%s has .wal files, but none is named like a WAL segment (SEQUENCE-INDEX.wal)"):format(place.wal)

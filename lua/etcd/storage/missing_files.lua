@@ -2,7 +2,7 @@
 --
 -- Invariant: nothing is found in data that only etcd has changed, or that cannot be read. etcd saves a snapshot before
 -- it purges the segments that precede it, and a finding counts only if the directories did not change meanwhile.
--- Of intact data, this reads the file names and the first bytes of each segment.
+-- Of intact data, this reads the file names, the first bytes of each segment, and each new snapshot file once.
 -- SPDX-License-Identifier: MIT
 local core = require "core.wal"
 local fs = require "core.fs"
@@ -45,7 +45,7 @@ local function list(place)
 	local last = segments[1] and fs.stat(place.wal .. "/" .. segments[#segments], { follow = true })
 	local snapshot = wal.newest_snapshot(place.snap)
 	if not last or not snapshot then return nil end
-	local exists, overflow = select(3, fs.stat(place.database)) ~= "missing", math.max(0, last.size - SEGMENT_SIZE)
+	local exists, overflow = not database.is_absent(place.database), math.max(0, last.size - SEGMENT_SIZE)
 	return { segments = segments, snapshot = snapshot, database = exists, overflow = overflow,
 		key = ("%s %s %d %s %d"):format(place.wal, table.concat(segments), snapshot, exists, overflow) }
 end
@@ -107,12 +107,13 @@ local function missing_end(place, files)
 	return ("the WAL segment after %s/%s is missing or empty"):format(place.wal, name)
 end
 
--- Before the first snapshot, etcd rebuilds the database from the WAL.
+-- Without a snapshot, etcd rebuilds the database from the WAL, even if that lacks the restored keys.
 local function missing_database(place, files, version)
 	if files.database then return nil end
 	local by_record = files.snapshot == 0 and version and etcd_version.at_least(version, "3.7.0")
-	if (by_record and recorded_snapshot(place, files.segments) or files.snapshot) == 0 then return nil end
-	return ("the database %s does not exist"):format(place.database), true
+	local rebuilds = (by_record and recorded_snapshot(place, files.segments) or files.snapshot) == 0
+	if rebuilds and not wal.base(place.wal, files.segments) then return nil end
+	return ("the database %s does not exist or is empty"):format(place.database), true
 end
 
 local function examine(place, files, version)

@@ -167,18 +167,30 @@ local function index_of(snapshot)
 end
 wal.snapshot_index = index_of
 
+local verified -- the fingerprint of the last snapshot file that was valid
+
+-- Returns whether etcd can load a snapshot file, which is {crc, data}; nil if it cannot be read.
+local function loads(snap_dir, snapshot)
+	local paths, mark = fingerprint(snap_dir, { snapshot .. ".snap" }, 1)
+	if mark == verified then return true end
+	local text = fs.read(paths[1], SNAPSHOT)
+	if not text then return nil end
+	local fields = protobuf.decode(text)
+	local valid = fields ~= nil and type(fields[2]) == "string" and fields[2] ~= "" and fields[1] == core.sum(fields[2])
+	if valid then verified = mark end
+	return valid
+end
+
 ---Returns the Raft index of the newest snapshot file: 0 if there is none, and nil if the directory cannot be read.
+---Like etcd, it skips a file that is empty or has a wrong checksum.
 ---@param snap_dir string
 ---@return integer?
 function wal.newest_snapshot(snap_dir)
 	local snapshots, listed = snapshot_files(snap_dir)
-	return snapshots[1] and index_of(snapshots[1]) or listed and 0 or nil
-end
-
--- Whether etcd can read that file: {crc, data} with the sum of the data.
-local function loads(path)
-	local fields = protobuf.decode(fs.read(path, SNAPSHOT) or "")
-	return fields ~= nil and type(fields[2]) == "string" and fields[2] ~= "" and fields[1] == core.sum(fields[2])
+	for _, snapshot in ipairs(snapshots) do
+		if loads(snap_dir, snapshot) ~= false then return index_of(snapshot) end
+	end
+	return listed and 0 or nil
 end
 
 -- The segment from which etcd reads what comes after entry `index` -> place in names | nil: it finds none
@@ -210,7 +222,7 @@ local function beginnings(sound, snap_dir)
 		end
 	end
 	for _, snapshot in ipairs((snapshot_files(snap_dir))) do
-		if known[snapshot] and loads(("%s/%s.snap"):format(snap_dir, snapshot)) then return last, index_of(snapshot) end
+		if known[snapshot] and loads(snap_dir, snapshot) then return last, index_of(snapshot) end
 	end
 	return last, 0
 end
@@ -262,6 +274,26 @@ function wal.damage(dir, names, snap_dir, applied)
 	local needless = snapshot_files(snap_dir)[1]
 	local first = needless and wal.segment_of(names, index_of(needless)) or 1
 	return first == 1 and told(sound) or flaw(dir, names, index_of(needless))
+end
+
+---Returns the index of the last snapshot that came from a restore or from the leader. The entries of the WAL cannot
+---rebuild its keys. Returns nil if there is none, or the WAL cannot be read.
+---@param dir string
+---@param names string[]
+---@return integer?
+function wal.base(dir, names)
+	return (read_from(dir, names, 1) or {}).base
+end
+
+---Returns whether a stopped etcd needs keys that neither its WAL nor a pending snapshot from the leader has. A deleted
+---database shows no lock, so the WAL's lock tells whether etcd is stopped.
+---@param dir string
+---@param names string[]
+---@param snap_dir string
+---@return boolean
+function wal.needs_database(dir, names, snap_dir)
+	local base = not tables.any(names, function(name) return core.locked(dir .. "/" .. name) end) and wal.base(dir, names)
+	return base and not has_state(snap_dir, 0, base) or false
 end
 
 -- Whether nothing was ever saved in this log but whose it is.  With its first entries, the founders' in term 1, and

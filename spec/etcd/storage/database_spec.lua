@@ -91,8 +91,8 @@ describe("database", function()
 			it("is read as empty by every function if it has " .. name, function()
 				assert(fs.write(path, meta(0, 2, 0) .. meta(1, 2, 1) .. leaf_page(2, buckets)))
 				assert.same({ applied = 0, auth_enabled = false, blank = true, compacting = false, each = true,
-					has_member = false, keys = {}, members = {}, removed = false, size = 9 * PAGE, unopenable = false, user = false,
-					written = false }, database_calls.all(path))
+					has_member = false, is_absent = false, keys = {}, members = {}, removed = false, size = 9 * PAGE,
+					unopenable = false, user = false, written = false }, database_calls.all(path))
 				assert.equal("nil", tostring(database.revision(path)))
 			end)
 		end

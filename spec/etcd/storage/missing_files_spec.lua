@@ -21,8 +21,8 @@ describe("missing_files", function()
 			log:append(wal_log.entry(1, index), wal_log.commit(index), index == 25 and wal_log.snapshot(1, 25) or nil)
 		end
 		paths = log.paths
-		paths.snapshot = here:write(("data/member/snap/%016x-%016x.snap"):format(1, 25), "")
-		paths.database = here:write("data/member/snap/db", "")
+		paths.snapshot = here:write(("data/member/snap/%016x-%016x.snap"):format(1, 25), wal_log.SNAPSHOT_FILE)
+		paths.database = here:write("data/member/snap/db", "a database")
 	end)
 	after_each(function() here:remove() end)
 
@@ -67,6 +67,24 @@ describe("missing_files", function()
 	it("counts an emptied segment as missing", function()
 		assert(io.open(paths[3], "w")):close()
 		assert.matches("missing or empty", (find "3.6.1"))
+	end)
+
+	it("skips a snapshot file that is empty or cut short, as etcd does", function()
+		assert(os.remove(paths[1]))
+		assert.is_nil(find "3.6.1")
+		for _, content in ipairs { "", wal_log.SNAPSHOT_FILE:sub(1, -2) } do
+			assert(fs.write(paths.snapshot, content))
+			assert.matches("no snapshot", (find "3.6.1"))
+			assert.is_nil(find "3.7.0")
+		end
+	end)
+
+	it("needs the database of a restored member, even without a snapshot file", function()
+		for _, path in pairs(paths) do assert(os.remove(path)) end
+		wal_log.create(place.wal):append(wal_log.entry(1, 1, "a", 1), wal_log.vote(1, 1), wal_log.snapshot(1, 1))
+		assert.matches("db does not exist", (find "3.4.23"))
+		assert(fs.write(paths.database, ""))
+		assert.matches("or is empty", (find()))
 	end)
 
 	it("reads no records of intact data", function()

@@ -26,7 +26,7 @@ end
 -- The WAL has the segments 1 to 4, and the only snapshot is in segment 3.
 local CLEAN_UPS = {
 	"rm $1 $2", ": >$1", "rm $1 snap/*.snap", "rm $2", "rm $1 $2 $3", "rm $1 $2 $3 snap/*.snap", "rm $1 $2 $4",
-	"rm $1 $2 && : >$4", "rm $1 $2 snap/db",
+	"rm $1 $2 && : >$4", "rm $1 $2 snap/db", "rm $1 && truncate -s 0 snap/*.snap",
 }
 
 describe("the check for missing files", function()

@@ -1,0 +1,60 @@
+-- Which data of a stopped etcd counts as partly lost, and which only looks like it.
+-- SPDX-License-Identifier: MIT
+local bolt = require "spec.support.bolt"
+local datadir = require "etcd.storage.datadir"
+local fs = require "core.fs"
+local scratch = require "spec.support.scratch"
+local wal_log = require "spec.support.wal_log"
+
+local commit, entry, snapshot, vote = wal_log.commit, wal_log.entry, wal_log.snapshot, wal_log.vote
+
+describe("the data of a stopped etcd", function()
+	local here, place, log
+
+	before_each(function()
+		here = scratch.new()
+		place = datadir.at(here:path "data")
+		assert(fs.mkdir(place.wal) and fs.mkdir(place.snap))
+		log = wal_log.create(place.wal)
+	end)
+	after_each(function() here:remove() end)
+
+	local function write_database(applied)
+		local meta = bolt.inline { { "consistent_index", string.pack(">i8", applied) } }
+		assert(fs.write(place.database, bolt.meta(0, 2, 1) .. bolt.meta(1, 2, 2)
+			.. bolt.leaf_page(2, { { "meta", meta, true } })))
+	end
+
+	local FIRST = entry(1, 1, "adds the first member", 1)
+
+	for _, case in ipairs {
+		{ "damaged", "a restore", FIRST, vote(1, 1), snapshot(1, 1) },
+		{ "damaged", "a restore and a snapshot", FIRST, vote(1, 1), snapshot(1, 1), entry(2, 2), vote(2, 2), snapshot(2, 2) },
+		{ "damaged", "a restore and an uncommitted snapshot", FIRST, vote(1, 1), snapshot(1, 1), snapshot(2, 9) },
+		{ "damaged", "a join by the leader's snapshot", snapshot(2, 9), commit(9) },
+		{ "damaged", "the leader's snapshot", FIRST, entry(2, 2), snapshot(2, 9), commit(9), entry(2, 10) },
+		{ "damaged", "a snapshot that replaced entries", FIRST, entry(2, 2), entry(2, 3), snapshot(3, 2), commit(2) },
+		{ "member", "a bootstrap", FIRST, commit(1), vote(2, 1), entry(2, 2) },
+		{ "member", "its own snapshots", FIRST, commit(1), snapshot(1, 1), entry(2, 2), vote(2, 2), snapshot(2, 2) },
+		{ "member", "an uncommitted snapshot", FIRST, commit(1), snapshot(2, 9) },
+		{ "member", "a snapshot that entries replaced", FIRST, commit(1), snapshot(2, 2), entry(2, 2), commit(2) },
+	} do
+		it(("has the state %s without its database after %s"):format(case[1], case[2]), function()
+			log:append(table.unpack(case, 3))
+			assert.equal(case[1], datadir.read(place).state)
+			assert(fs.write(place.database, ""))
+			assert.equal(case[1], datadir.read(place).state)
+			write_database(0) -- an etcd that failed to start leaves this
+			assert.equal(case[1], datadir.read(place).state)
+			write_database(9)
+			assert.equal("member", datadir.read(place).state)
+		end)
+	end
+
+	it("is intact if etcd was killed before it had renamed the leader's database", function()
+		log:append(snapshot(2, 9), commit(9))
+		write_database(0)
+		assert(fs.write(place.snap .. "/0000000000000009.snap.db", "a database"))
+		assert.equal("member", datadir.read(place).state)
+	end)
+end)
