@@ -147,6 +147,7 @@
 ---@field member_id Id?
 ---@field unused boolean       the log holds nothing but the bootstrap entries of its founding list
 ---@field blank boolean?       the member joined a cluster, and has received nothing from it
+---@field incomplete string?   why a stopped member must not start, although `recover` can use its data
 ---@field standalone string?   the member's peer URL, if etcd is stopped and the data lists no other member
 ---@field trial StartTrial?    of hidden data: the journal's, or an empty table
 ---@field staged boolean?      the claim's backup is downloaded and ready to install
@@ -1296,8 +1297,9 @@ function wal.sound(paths) end
 ---@return boolean?, string?, Code?
 function wal.locked(path) end
 --- The records that a segment begins with, by etcd's types (1 metadata, 2 entry, 4 sum, 5 snapshot; 3, state, only as the first), their sums not heeded.  The last is an entry without data where the log was used: it holds more than what etcd makes of a founding list.
+--- That entry has `snapshot` if it stands for a snapshot record.
 ---@param path string
----@return {type: integer, data: string}[]|nil, string?, Code?
+---@return {type: integer, data: string, snapshot: true?}[]|nil, string?, Code?
 function wal.records(path) end
 --- CRC-32C.
 ---@param previous integer?  the checksum of the preceding bytes

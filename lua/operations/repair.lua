@@ -83,12 +83,12 @@ local function own_id(f)
 	return f.data_dir.member_id or member and member.id
 end
 
--- etcd would start without its last WAL segment, and vote as if it had never had those entries.
 local function damage_of(run, f)
 	local data = f.data_dir
 	if data.misconfigured then return nil end
 	if f.me.running then return (live_damage.find(run.place, f) or {}).why end
 	if data.state == "damaged" then return data.why end
+	if data.incomplete then return data.incomplete end
 	if data.state ~= "member" or data.locked then return nil end
 	local why, database_only = missing_files.find(run.place)
 	return not database_only and why
@@ -101,7 +101,8 @@ end
 function repair.damaged(run, f)
 	local why, running = damage_of(run, f), f.me.running ~= nil
 	if not why then return nil end
-	return { cause = "damaged", reason = "the local data is damaged: " .. why, stopped = running, irreversible = running }
+	local reason = ("the local data is %s: %s"):format(f.data_dir.incomplete and "incomplete" or "damaged", why)
+	return { cause = "damaged", reason = reason, stopped = running, irreversible = running }
 end
 
 ---Returns a request if this node's data is wrong or damaged.

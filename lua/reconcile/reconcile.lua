@@ -87,6 +87,15 @@ local function without_certificate(plan, f)
 	return { action = "wait", reason = f.me.no_certificate }
 end
 
+-- The gate refuses this start under every policy, and waiting would not change that.
+local function with_incomplete_data(plan, f)
+	local advice = f.cluster and f.cluster.id == f.data_dir.cluster_id and "run `etcd-bootstrap repair`" or plan.advice
+		or "leave the data in place, since its database may have the newest writes. The member can be repaired once the "
+		.. "others have quorum; without them, the cluster needs a recovery"
+	return { action = "fail", row = plan.row, advice = advice,
+		reason = ("the data is incomplete: %s (see the runbook damaged-data.md)"):format(f.data_dir.incomplete) }
+end
+
 -- No room is made or advised in a cluster that this node may not join: a member there can have this node's name.
 local function with_partial_list(plan, partial, rows)
 	if partial.foreign and (plan.action == "wait" or plan.action == "remove") then
@@ -130,6 +139,7 @@ local function review(judge, f, rows, plan, why)
 	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
 	plan = plan or { action = "start", warn = true,
 		reason = why .. ". Starting etcd anyway because the data directory is intact" }
+	if f.data_dir.incomplete and plan.action == "start" then plan = with_incomplete_data(plan, f) end
 	if f.partial_list then plan = with_partial_list(plan, f.partial_list, rows) end
 	if f.me.no_certificate then plan = without_certificate(plan, f) end
 	if judge.unkept then plan = without_memory(plan, judge.unkept) end

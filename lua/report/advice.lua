@@ -17,6 +17,7 @@ local tables = require "util.tables"
 ---| "unreachable"
 ---| "starting"  something runs there, but does not serve as its member
 ---| "damaged"  known only of this node
+---| "incomplete"  its data can be recovered, but not started; known only of this node
 ---| "moved"  its etcd runs, but not at the registered peer URL
 
 local advice = {}

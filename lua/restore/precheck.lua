@@ -84,7 +84,7 @@ local function seen_from(f, peer, usable)
 	local me = { name = peer.name or peer.key, peer_urls = { peer.peer_url }, running = {}, etcd_version = peer.version }
 	local member = tables.filter(peer.members or {}, function(one) return clusters.is_mine(one, me) end)[1] or {}
 	local id, probes, own = f.data_dir.cluster_id, tables.copy(f.probes), clusters.probe_at(f, f.me.peer_urls[1])
-	if usable and own then
+	if usable and own and not f.data_dir.incomplete then
 		probes[own.key] = with(own, { verdict = "no-quorum", cluster_id = id, members = peer.members,
 			progress = peer.progress })
 	end

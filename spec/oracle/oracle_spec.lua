@@ -8,6 +8,7 @@ local oracle = require "spec.oracle.search"
 local recovery = require "spec.oracle.recovery"
 local repair = require "spec.oracle.repair"
 local replacements = require "spec.oracle.replacements"
+local shortened = require "spec.oracle.shortened"
 local succession = require "spec.oracle.succession"
 
 local function tell(...)
@@ -142,6 +143,12 @@ describe("oracle", function()
 		assert.same({}, succession.search_damaged())
 		gate.off "recovery"
 		assert.same({ ["data is moved that nothing has replaced"] = true }, succession.search_damaged())
+	end)
+
+	it("keeps a member without the end of its WAL from voting, and recovers from it if it has the most", function()
+		assert.same({}, shortened.search())
+		gate.off "data-dir"
+		assert.same({ ["a leader lacks an acknowledged write"] = true }, shortened.search())
 	end)
 
 	it("repairs only wrong data, and only from an agreeing majority", function()

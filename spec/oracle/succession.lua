@@ -120,7 +120,8 @@ end
 
 -- Logs of this node, each with whether it can hold a write that a log which ends at term 3, index 50 lacks.
 local LOGS = { [{ term = 3, index = 50 }] = false, [{ term = 3, index = 49 }] = false, [{ term = 2, index = 70 }] = false,
-	[{ term = 3, index = 51 }] = true, [{ term = 4, index = 40 }] = true }
+	[{ term = 3, index = 51 }] = true, [{ term = 4, index = 40 }] = true,
+	[{ term = 2, index = 20, applied = 50 }] = false, [{ term = 2, index = 20, applied = 51 }] = true }
 
 local function judge_order(f, look, hidden_writes)
 	if not f.me.running and gate.check(f, { action = "start" }) then return "starts despite an order" end
@@ -142,6 +143,7 @@ function succession.search_orders()
 		for _, look in ipairs(LOOKS) do
 			local f = facts(look, past, { successor = RESTORED })
 			for position, hidden_writes in pairs(LOGS) do
+				f.data_dir.applied, f.data_dir.incomplete = position.applied, position.applied and "a segment is missing"
 				for _, limit in ipairs { false, { term = 3, index = 50 } } do
 					f.order = { successor = RESTORED, limit = limit or nil, log = position }
 					harms[judge_order(f, look, hidden_writes) or true] = true

@@ -264,11 +264,13 @@ static bool shows_use(const struct record *r)
 	       (r->type == SNAPSHOT && number_in(r, 1) != 0);
 }
 
-static void push_record(lua_State *L, uint64_t type, const void *data, size_t n)
+static void push_record(lua_State *L, uint64_t type, const void *data, size_t n, bool snapshot)
 {
 	lua_createtable(L, 0, 2);
 	put_integer(L, "type", (lua_Integer)type);
 	put_bytes(L, "data", data, n);
+	if (snapshot)
+		put_boolean(L, "snapshot", true);
 	list_append(L, -2);
 }
 
@@ -291,13 +293,13 @@ static void push_records(lua_State *L, struct segment *g)
 			frame_skip(g);
 		used = v == CUT || v == NO_RECORD || shows_use(&r);
 		if (used)
-			push_record(L, ENTRY, "", 0);
+			push_record(L, ENTRY, "", 0, v == SOUND && r.type == SNAPSHOT);
 		else if (r.type != STATE || lua_rawlen(L, -1) == 0)
-			push_record(L, r.type, r.head, r.kept);
+			push_record(L, r.type, r.head, r.kept, false);
 	}
 }
 
-/* wal.records(path) -> {type, data}[] | nil, message, code */
+/* wal.records(path) -> {type, data, snapshot}[] | nil, message, code */
 static int wal_records(lua_State *L)
 {
 	const char *path = luaL_checkstring(L, 1);

@@ -165,6 +165,8 @@ static bool start_with_data(const struct view *v, struct why *why)
 {
 	if (!runs_on_data(v, why))
 		return false;
+	if (v->data.incomplete)
+		return rule_no(why, "%s; run `etcd-bootstrap diagnose`", v->data.incomplete);
 	if (!v->u)
 		return true;
 	if (v->u == v->data.cluster) {

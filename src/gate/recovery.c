@@ -56,9 +56,10 @@ static bool follows_order(const struct view *v, struct why *why)
 				    "node's cluster was completed");
 	if (v->data.locked || (v->data.state != DATA_MEMBER && v->data.state != DATA_DAMAGED))
 		return rule_no(why, "the data directory %s is in use or unreadable", v->data.path);
-	if (v->data.state == DATA_DAMAGED ||
-	    (log->given && (log->term < limit->term ||
-			       (log->term == limit->term && log->index <= limit->index))))
+	bool within = log->given && (log->term < limit->term ||
+					(log->term == limit->term && log->index <= limit->index));
+	bool only_in_database = v->data.incomplete && v->data.applied > limit->index;
+	if (v->data.state == DATA_DAMAGED || (within && !only_in_database))
 		return true;
 	return rule_no(why,
 	    "this node may have writes that were not known when cluster %" PRIx64
@@ -174,7 +175,7 @@ static size_t voters_with_data(const struct view *v, const struct members *list)
 
 	for (size_t i = 0; i < list->n; i++) {
 		const struct member *m = &list->at[i];
-		bool found = m->id == v->data.member;
+		bool found = m->id == v->data.member && !v->data.incomplete;
 
 		for (size_t j = 0; j < v->nprobes; j++) {
 			const struct probe *p = &v->probes[j];

@@ -265,6 +265,7 @@ static void read_data(struct reader *r, struct view *v)
 	v->data.unused = field_flag(r, "unused");
 	v->data.blank = field_flag(r, "blank");
 	v->data.standalone = field_text(r, "standalone");
+	v->data.incomplete = field_text(r, "incomplete");
 	v->data.interrupted = field_flag(r, "interrupted");
 	v->data.locked = field_flag(r, "locked");
 	v->data.unready = field_text(r, "unready");

@@ -190,6 +190,7 @@ struct view {
 		bool unused;              /* the log holds its founding and nothing else */
 		bool blank;               /* the member joined, and has received nothing */
 		const char *standalone;   /* its peer URL if it lists no other member, or NULL */
+		const char *incomplete;   /* why a member's data must not start, or NULL */
 		bool interrupted;         /* etcd created its database and stopped before its WAL */
 		bool locked;              /* some process has the database open */
 		bool misconfigured;       /* damaged, but a wrong path or mount would explain it */

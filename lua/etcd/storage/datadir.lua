@@ -13,6 +13,7 @@ local json = require "core.json"
 local told = require "etcd.overrides"
 local later = require "util.lazy"
 local db = later "etcd.storage.database"
+local etcd_version = later "etcd.version"
 local fence = later "etcd.storage.fence"
 local installer = later "etcd.storage.installer"
 local volumes = later "etcd.storage.volumes"
@@ -220,15 +221,30 @@ local function received_nothing(place, dir, names)
 end
 
 -- Without a snapshot file, etcd before 3.7 would start, and serve only the keys that are in the WAL.
-local function lost_database(place, dir, names)
-	local lost = dir.applied == 0 and wal.needs_database(place.wal, names, place.snap) and not db.written(place.database)
+local function lost_database(place, names, index)
+	local lost = index == 0 and wal.needs_database(place.wal, names, place.snap) and not db.written(place.database)
 	return lost and ("the database %s is missing or empty, and the WAL lacks the keys that came from a restore, a "
 		.. "recovery or the leader's snapshot"):format(place.database) or nil
 end
 
+-- Without this file, etcd before 3.7 takes its WAL for the whole history, and as the leader sends only that.
+local function lost_snapshot(place, names)
+	local base = wal.base(place.wal, names)
+	local version = base and (wal.newest_snapshot(place.snap) or base) < base and db.cluster_version(place.database)
+	return version and not etcd_version.at_least(version, "3.7.0")
+end
+
+-- Returns why a member whose database is usable must not start.
+local function incomplete(place, dir, names)
+	local missing = wal.missing_end(place.wal, names, dir.applied)
+	if missing then return missing .. ", so etcd would vote without writes that it has acknowledged" end
+	return (dir.applied or 0) > 0 and lost_snapshot(place, names) and ("a .snap file in %s is missing or empty, so etcd "
+		.. "would crash, or give new members only a part of the keys"):format(place.snap)
+end
+
 local function look_at_log(place, dir, names, last)
 	local damage = idle(place)
-		and (wal.damage(place.wal, names, place.snap, dir.applied) or lost_database(place, dir, names))
+		and (wal.damage(place.wal, names, place.snap, dir.applied) or lost_database(place, names, dir.applied))
 	if damage and idle(place) then return "damaged", damage end
 	local log, why, code = wal.read(place.wal, names)
 	if not log then return code and "unknown" or "damaged", why end
@@ -242,6 +258,7 @@ local function look_at_log(place, dir, names, last)
 	dir.cluster_id, dir.member_id = log.cluster_id, log.member_id
 	dir.unused, dir.founders = list ~= nil and not dir.locked, list or log.founders
 	dir.used = not log.unused or nil
+	dir.incomplete = not dir.locked and incomplete(place, dir, names) or nil
 	return "member", ""
 end
 
@@ -328,10 +345,11 @@ function datadir.doubt(place)
 	local names = datadir.segments(place)
 	if not names or not names[1] then return nil end
 	local unbegun = wal.unbegun(place.wal, names)
+	if unbegun and wal.missing_end(place.wal, names, applied(place)) then return nil end -- no power failure did that
 	if unbegun or not idle(place) then return unbegun end
 	local known = applied(place)
 	local last = known and wal.ahead(place.wal, names, place.snap, known)
-	if not last then return nil end
+	if not last or lost_database(place, names, known) then return nil end
 	return ("the database %s is older than the WAL's snapshot at entry %d. etcd 3.7 cannot start on it, and older "
 		.. "versions may fail too. If etcd fails and the other members have quorum, move %s/member%s away to rejoin")
 		:format(place.database, last, place.path, place.wal_dir and " and " .. place.wal_dir or "")

@@ -14,8 +14,6 @@ local wal = require "etcd.storage.wal"
 
 local missing_files = {}
 
-local SEGMENT_SIZE = 64000000 -- bytes that etcd preallocates; it begins the next segment once it has written more
-local ENTRY = 2 -- the type of a WAL record
 local ATTEMPTS = 3
 local REREAD_AFTER = 60 -- seconds
 
@@ -23,62 +21,45 @@ local REREAD_AFTER = 60 -- seconds
 ---@field segments string[]  without those that were emptied
 ---@field snapshot integer  the Raft index of the newest snapshot file, or 0
 ---@field database boolean
----@field overflow integer  bytes by which the last segment exceeds SEGMENT_SIZE
+---@field overflow integer  bytes by which the last segment exceeds wal.SEGMENT_SIZE
 ---@field key string  changes with any of these
-
--- Returns nil if the file cannot be read. A truncated file begins with a hole once etcd has written to it again.
-local function has_records(path)
-	local file <close> = (fs.stat(path, { follow = true }) or {}).type == "file" and io.open(path, "rb") or nil
-	if not file then return nil end
-	local frame, failure = file:read(8)
-	if not failure then return (frame or ""):find "[^\0]" ~= nil end
-end
 
 ---@return DataFiles?
 local function list(place)
 	local names, segments = wal.segments(fs.list(place.wal) or {}), {}
 	for _, name in ipairs(names) do
-		local used = has_records(place.wal .. "/" .. name)
+		local used = wal.has_records(place.wal .. "/" .. name)
 		if used == nil then return nil end
 		segments[#segments + 1] = used and name or nil
 	end
 	local last = segments[1] and fs.stat(place.wal .. "/" .. segments[#segments], { follow = true })
 	local snapshot = wal.newest_snapshot(place.snap)
 	if not last or not snapshot then return nil end
-	local exists, overflow = not database.is_absent(place.database), math.max(0, last.size - SEGMENT_SIZE)
+	local exists, overflow = not database.is_absent(place.database), math.max(0, last.size - wal.SEGMENT_SIZE)
 	return { segments = segments, snapshot = snapshot, database = exists, overflow = overflow,
 		key = ("%s %s %d %s %d"):format(place.wal, table.concat(segments), snapshot, exists, overflow) }
-end
-
--- Returns what one segment holds, and the index of its last snapshot record; nil if it cannot be read.
-local function read_segment(place, name)
-	local segment = core.sound { place.wal .. "/" .. name }
-	if not segment or segment.why then return nil end
-	local last = segment.snapshots[#segment.snapshots]
-	return segment, last and wal.snapshot_index(last)
 end
 
 -- Returns the index of the WAL's last snapshot record: 0 if it has none, and nil if that cannot be read. etcd 3.7
 -- starts from there, even if that snapshot's file is gone.
 local function recorded_snapshot(place, segments)
 	for i = #segments, 1, -1 do
-		local segment, snapshot = read_segment(place, segments[i])
-		if not segment or snapshot then return snapshot end
+		local segment = core.sound { place.wal .. "/" .. segments[i] }
+		if not segment or segment.why then return nil end
+		if segment.snapshots[1] then return wal.snapshot_index(segment.snapshots[#segment.snapshots]) end
 	end
 	return 0
 end
 
--- Returns whether the member joined by a snapshot from the leader, so that its first segment lacks the first entries.
--- Those would add the initial members; core.records gives any later entry or snapshot as an entry without data.
-local function joined_by_snapshot(place, name)
-	local first = tables.find(core.records(place.wal .. "/" .. name), "type", ENTRY)
-	return first and first.data == "" and (select(2, read_segment(place, name)) or 0) > 0
+-- Returns whether the member was restored, or joined by the leader's snapshot. The first test spares reading the WAL.
+local function began_with_snapshot(place, segments)
+	return tables.find(core.records(place.wal .. "/" .. segments[1]), "snapshot", true) and wal.base(place.wal, segments)
 end
 
 local function missing_start(place, files, version)
 	local segments, needs_file = files.segments, version and not etcd_version.at_least(version, "3.7.0")
 	if wal.segment_of(segments, files.snapshot) then
-		if not needs_file or files.snapshot > 0 or not joined_by_snapshot(place, segments[1]) then return nil end
+		if not needs_file or files.snapshot > 0 or not began_with_snapshot(place, segments) then return nil end
 	elseif not needs_file then
 		local recorded = recorded_snapshot(place, segments)
 		if not recorded or wal.segment_of(segments, recorded) then return nil end
@@ -97,16 +78,6 @@ local function missing_middle(place, files, version)
 	end
 end
 
--- While etcd is cutting a segment, the last one is full too. But the database is then not ahead of it.
-local function missing_end(place, files)
-	local applied, name = files.overflow > 0 and database.applied(place.database), files.segments[#files.segments]
-	if not applied then return nil end
-	local segment, snapshot = read_segment(place, name)
-	if not segment or segment.offset ~= SEGMENT_SIZE + files.overflow then return nil end
-	if applied <= math.max(segment.index or 0, snapshot or 0) then return nil end
-	return ("the WAL segment after %s/%s is missing or empty"):format(place.wal, name)
-end
-
 -- Without a snapshot, etcd rebuilds the database from the WAL, even if that lacks the restored keys.
 local function missing_database(place, files, version)
 	if files.database then return nil end
@@ -118,7 +89,7 @@ end
 
 local function examine(place, files, version)
 	local message = missing_start(place, files, version) or missing_middle(place, files, version)
-		or missing_end(place, files)
+		or files.overflow > 0 and wal.missing_end(place.wal, files.segments, (database.applied(place.database)))
 	if message then return message end
 	return missing_database(place, files, version)
 end

@@ -11,6 +11,8 @@ local tables = require "util.tables"
 
 local wal = {}
 
+wal.SEGMENT_SIZE = 64000000 -- bytes that etcd preallocates; it begins the next segment once it has written more
+
 -- Record types of etcd's wal package.
 local METADATA, ENTRY, SUM = 1, 2, 4
 -- Entry types of raftpb.
@@ -294,6 +296,34 @@ end
 function wal.needs_database(dir, names, snap_dir)
 	local base = not tables.any(names, function(name) return core.locked(dir .. "/" .. name) end) and wal.base(dir, names)
 	return base and not has_state(snap_dir, 0, base) or false
+end
+
+---Returns whether a segment begins with a record, or nil if it cannot be read. A truncated file begins with a hole once
+---etcd has written to it again.
+---@param path string
+---@return boolean?
+function wal.has_records(path)
+	local file <close> = (fs.stat(path, { follow = true }) or {}).type == "file" and io.open(path, "rb") or nil
+	if not file then return nil end
+	local frame, failure = file:read(8)
+	if not failure then return (frame or ""):find "[^\0]" ~= nil end
+end
+
+---Returns a message if the last segment was deleted or emptied. That takes two signs, as intact data can show either:
+---the last segment is full while etcd cuts it, and the database is beyond the WAL while a follower catches up.
+---@param dir string
+---@param names string[]
+---@param applied integer?  the index of the database, read before this call
+---@return string?
+function wal.missing_end(dir, names, applied)
+	local last = #names
+	while last > 1 and wal.has_records(dir .. "/" .. names[last]) == false do last = last - 1 end
+	local size = (fs.stat(dir .. "/" .. names[last], { follow = true }) or {}).size or 0
+	local segment = applied and size > wal.SEGMENT_SIZE and read_from(dir, table.move(names, 1, last, 1, {}), last)
+	if not segment or segment.why or segment.offset ~= size then return nil end
+	local snapshot = segment.snapshots[#segment.snapshots]
+	if applied <= math.max(segment.index or 0, snapshot and index_of(snapshot) or 0) then return nil end
+	return ("the WAL segment after %s/%s is missing or empty"):format(dir, names[last])
 end
 
 -- Whether nothing was ever saved in this log but whose it is.  With its first entries, the founders' in term 1, and

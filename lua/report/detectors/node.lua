@@ -117,9 +117,10 @@ end
 -- Returns whether another detector has the whole story, whatever `run` would do.
 local function is_reported_elsewhere(s, step)
 	local f, partial = s.facts, s.facts.partial_list or {}
-	local lost = s.lost and not (f.data_dir.state == "damaged" or f.data_dir.locked or f.me.running)
+	local data = f.data_dir
+	local lost = s.lost and not (data.state == "damaged" or data.incomplete or data.locked or f.me.running)
 	local split = step.action == "fail" and f.me.running and clusters.two_with_quorum(f)
-	local deleted = f.data_dir.state == "empty" and (tables.find(s.jobs, "name", "membership") or {}).critical
+	local deleted = data.state == "empty" and (tables.find(s.jobs, "name", "membership") or {}).critical
 	return lost or split or deleted or s.host.damage
 		or partial.foreign or partial.doubt and step.action == "remove"
 end

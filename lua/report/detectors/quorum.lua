@@ -19,6 +19,7 @@ local function own_state(s)
 	local f = s.facts
 	if f.data_dir.state == "empty" then return "empty" end
 	if s.damaged or f.data_dir.state == "damaged" then return "damaged" end
+	if f.data_dir.incomplete then return "incomplete" end
 	return (f.me.running or f.data_dir.locked or (s.supervisor or {}).running) and "starting" or "stopped"
 end
 
@@ -40,7 +41,7 @@ end
 local function count_voters(s, cluster, voters)
 	local f = s.facts
 	local found = { running = {}, starting = {}, stopped = {}, unreachable = {}, unresolved = {}, empty = {}, damaged = {},
-		terminated = {}, moved = {}, silent = {} }
+		incomplete = {}, terminated = {}, moved = {}, silent = {} }
 	for _, member in ipairs(voters) do
 		local silent, state = clusters.silent(member, f.probes), advice.state_of_member(f, cluster, member)
 		if quorum.has_moved(f, cluster, member) then
@@ -76,7 +77,7 @@ end
 
 -- The members are named if some others cannot be started.
 local function stopped_members(found)
-	local others = found.terminated[1] or found.damaged[1] or found.unresolved[1]
+	local others = found.terminated[1] or found.damaged[1] or found.incomplete[1] or found.unresolved[1]
 	return others and advice.names(found.stopped) or "the stopped members"
 end
 
@@ -107,7 +108,7 @@ local function quorum_advice(s, cluster, count, found)
 	local after = s.after or f.supervised and s.turn and s.turn.plan
 	if alone or after and after.action == "wait" and after.advice or health.discards_writes(f) then return nil end
 	local may_return = #found.starting + #found.stopped + #found.unreachable + #found.unresolved + #found.moved
-	local lost = found.empty[1] or found.damaged[1] or found.terminated[1]
+	local lost = found.empty[1] or found.damaged[1] or found.incomplete[1] or found.terminated[1]
 	if lost and #found.running + may_return < majority then
 		return advise_recovery(s, found)
 	elseif #found.running >= majority then
@@ -129,7 +130,8 @@ local function of_lost_quorum(s, cluster, add)
 		plan.hex(cluster.id), needed) }
 	if count == 0 then count_instances(s, found) end
 	for _, group in ipairs { { "unreachable", found.silent }, { "terminated", found.terminated },
-		{ "without data", found.empty }, { "damaged", found.damaged }, { "at an unregistered peer URL", found.moved } } do
+		{ "without data", found.empty }, { "damaged", found.damaged }, { "with incomplete data", found.incomplete },
+		{ "at an unregistered peer URL", found.moved } } do
 		if group[2][1] then table.insert(parts, ("%s: %s"):format(group[1], advice.names(group[2]))) end
 	end
 	local code = count <= 1 and health.is_single_node(s.facts) and "no-quorum/local" or "no-quorum"

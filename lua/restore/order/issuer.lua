@@ -250,7 +250,8 @@ end
 function issuer:complete(stopped)
 	local order, limit = self.order, { term = 0, index = 0 }
 	for _, member in pairs(stopped) do
-		if not orders.within(member, limit) then limit = { term = member.term, index = member.index } end
+		local last = { term = member.term, index = math.max(member.index, member.committed) } -- its WAL may lack the end
+		if not orders.within(last, limit) then limit = last end
 	end
 	order.committed = orders.had_quorum(order) or nil
 	order.complete, order.limits[order.cluster_id] = true, limit

@@ -192,7 +192,8 @@ function repair:prepare(f)
 	local function gone()
 		local later <close> = thorough_run(self.services)
 		local now = observe.look(later)
-		return now.data_dir.state ~= f.data_dir.state or procedure.review(later, now, request).action == "repair"
+		return now.data_dir.state ~= f.data_dir.state or now.data_dir.incomplete ~= f.data_dir.incomplete
+			or procedure.review(later, now, request).action == "repair"
 	end
 	return { obstacle = ("%s. It cannot be repaired automatically: %s"):format(request.reason, obstacle), gone = gone }
 end

@@ -19,10 +19,11 @@ describe("the data of a stopped etcd", function()
 	end)
 	after_each(function() here:remove() end)
 
-	local function write_database(applied)
+	local function write_database(applied, version)
+		local cluster = bolt.inline { { "clusterVersion", version or "3.7.0" } }
 		local meta = bolt.inline { { "consistent_index", string.pack(">i8", applied) } }
 		assert(fs.write(place.database, bolt.meta(0, 2, 1) .. bolt.meta(1, 2, 2)
-			.. bolt.leaf_page(2, { { "meta", meta, true } })))
+			.. bolt.leaf_page(2, { { "cluster", cluster, true }, { "meta", meta, true } })))
 	end
 
 	local FIRST = entry(1, 1, "adds the first member", 1)
@@ -47,7 +48,16 @@ describe("the data of a stopped etcd", function()
 			write_database(0) -- an etcd that failed to start leaves this
 			assert.equal(case[1], datadir.read(place).state)
 			write_database(9)
-			assert.equal("member", datadir.read(place).state)
+			assert.same({ "member" }, { datadir.read(place).state, datadir.read(place).incomplete })
+		end)
+
+		it(("%s a snapshot file on etcd 3.6 after %s"):format(case[1] == "member" and "starts without" or "needs", case[2]), function()
+			log:append(table.unpack(case, 3))
+			write_database(9, "3.6.0")
+			local path = here:write(("data/member/snap/%016x-%016x.snap"):format(2, 9), wal_log.SNAPSHOT_FILE)
+			assert.is_nil(datadir.read(place).incomplete)
+			assert(fs.write(path, ""))
+			assert.equal(case[1] == "member", not datadir.read(place).incomplete)
 		end)
 	end
 
@@ -56,5 +66,27 @@ describe("the data of a stopped etcd", function()
 		write_database(0)
 		assert(fs.write(place.snap .. "/0000000000000009.snap.db", "a database"))
 		assert.equal("member", datadir.read(place).state)
+	end)
+
+	it("is incomplete only if the last segment is full and the database is beyond it", function()
+		local function incomplete(applied)
+			write_database(applied)
+			local data = datadir.read(place)
+			assert.equal("member", data.state)
+			return data.incomplete ~= nil
+		end
+		log:append(FIRST)
+		assert.is_false(incomplete(70))
+		for index = 2, 65 do log:append(entry(2, index, ("x"):rep(1000000)), commit(index)) end
+		assert.is_false(incomplete(65))
+		assert.is_true(incomplete(66))
+		log:append(snapshot(2, 68))
+		assert.is_false(incomplete(68))
+		log:cut(69)
+		assert.is_false(incomplete(70))
+		assert(fs.write(log.path, ""))
+		assert.is_false(incomplete(68))
+		assert.is_true(incomplete(70))
+		assert.is_nil(datadir.doubt(place))
 	end)
 end)
