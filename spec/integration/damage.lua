@@ -1,8 +1,9 @@
 -- damage.lua - ways to damage the data of a stopped etcd, for the repair specs and the chaos test.
 -- SPDX-License-Identifier: MIT
-local cluster = require "spec.integration.cluster"
 local database = require "etcd.storage.database"
+local framed = require "spec.support.framed"
 local fs = require "core.fs"
+local http = require "core.http"
 
 local damage = {}
 
@@ -93,9 +94,17 @@ end
 local padding
 
 ---Adds 1 MB to the WAL of every member and nothing to the database, with a branch of a transaction that is not taken.
+---It uses gRPC, because the JSON gateway takes much longer.
 function damage.pad_wal(client)
-	padding = padding or { failure = { { requestPut = { key = "eA==", value = ("AAAA"):rep(350000) } } } }
-	return cluster.call(client, "/v3/kv/txn", padding, nil, 20)
+	local bytes = framed.bytes
+	padding = padding or string.pack(">xs4", bytes(3, bytes(2, bytes(1, "x") .. bytes(2, ("\0"):rep(1050000)))))
+	local response <close> = assert(http.open_http2 { url = client .. "/etcdserverpb.KV/Txn", body = padding,
+		timeout = 20, headers = { ["content-type"] = "application/grpc", te = "trailers" } })
+	repeat
+		local chunk, failure = response:read()
+		if not chunk then return nil, failure end
+	until chunk == ""
+	return response:headers()["grpc-status"] == "0", response:headers()["grpc-message"]
 end
 
 return damage
