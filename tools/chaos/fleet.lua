@@ -440,6 +440,23 @@ function fleet.corrupt(node, how, key)
 	node.damaged = true
 end
 
+---(waits) Deletes or empties files of a node's member, as a careless clean-up does. Its etcd may be running.
+---@param node ChaosNode
+---@param what "segment"|"database"|"snapshots"|"snap"  the last WAL segment; or in member/snap: db, *.snap, or both
+---@param how "delete"|"empty"
+function fleet.lose_files(node, what, how)
+	local snap, wal = node.data .. "/member/snap", (node.volume or node.data .. "/member") .. "/wal"
+	local paths = (what == "snap" or what == "snapshots") and damage.files(snap, "snap") or {}
+	if what == "snap" or what == "database" then table.insert(paths, snap .. "/db") end
+	if what == "segment" then paths[1] = table.remove(damage.files(wal, "wal")) end
+	node.damaged = true
+	if how == "delete" then
+		world.succeed("rm", table.unpack(paths))
+	else
+		world.succeed("truncate", "--size=0", table.unpack(paths))
+	end
+end
+
 local function foreign_file(self, node, name)
 	local dir = self.world.root .. "/foreign"
 	if not fs.stat(dir) then pki.authority(dir) end

@@ -32,6 +32,7 @@ function operator.furthest(views)
 	local best, name = -1, nil
 	for _, view in ipairs(views) do
 		local index, term = view.output:match "\nWAL +last index (%d+), term (%d+)"
+		index = view.output:match "\nWAL [^\n]*compare by index (%d+)" or index
 		local progress = index and (tonumber(term) << 32) + tonumber(index) or -1
 		if progress > best then best, name = progress, view.node end
 	end

@@ -163,4 +163,19 @@ return {
 		release = V0_7, settings = { SCENARIO = "quorum_loss", SEED = 12 },
 		patterns = { "invariant lost: " },
 	},
+	{
+		finds = "etcd is started without its last WAL segment, beside a lagging member.",
+		release = V0_7, settings = { SCENARIO = "partial_loss", SEED = 34 },
+		patterns = { "invariant started: " },
+	},
+	{
+		finds = "A restored cluster serves without the restored keys after `rm member/snap/*`.",
+		release = V0_7, settings = { SCENARIO = "partial_loss", SEQUENCE = "3.4 run 3 restored; delete snap of a b c" },
+		patterns = { "invariant lost: " },
+	},
+	{
+		finds = "A recovered member does not report that its database and snapshot files are gone.",
+		release = V0_7, settings = { SCENARIO = "partial_loss", SEED = 15 },
+		patterns = { "invariant 12 %(missed fault%): " },
+	},
 }
