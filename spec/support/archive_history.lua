@@ -190,6 +190,32 @@ function EVENTS.boot_with_wrong_clock(self)
 	self:snapshot(0)
 end
 
+---The clock leaps forward, often while nobody writes, and is set right later. Packs may end at any chunk. A step back
+---that is shorter than the pause between two chunks leaves no trace, so a chunk precedes and follows this one.
+function archive_history:leap()
+	local function work()
+		for _ = 1, math.random(3) do
+			self:run(math.random(2 * TICKS))
+			if math.random(2) == 1 then EVENTS.pack(self) end
+		end
+	end
+	local function write_chunk()
+		self:write()
+		self:pass(5)
+		self:upload()
+	end
+	work()
+	self:run(pick { 0, 1, 3 * TICKS }, { idle = true })
+	self.skew, self.wrong_clocks = self.settings.every * pick { 1, 2, 5, 20 }, self.wrong_clocks + 1
+	work()
+	write_chunk()
+	self.skew = 0
+	self:run(math.random(0, 1), { idle = true })
+	write_chunk()
+	work()
+	self:pass(pick { 0, 3 * DAY })
+end
+
 local COMMON = { "work", "work", "work", "work", "idle", "manual_backup", "manual_backup", "pack", "pack", "stop", "outage",
 	"outage", "rollback", "recovery" }
 

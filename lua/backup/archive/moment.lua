@@ -18,6 +18,7 @@ local CHOOSE = "use `etcd-bootstrap backup --changes` and --to-index"
 ---@field after ArchiveMark?  the next one whose time fits
 ---@field skipped boolean?  those between them have wrong times
 ---@field uncertain number?  see clock.fit
+---@field steps ClockStep[]  among the marks that were read
 
 -- Returns the last file that is dated at or before a time. A chunk that was read late has the date of the one before
 -- it, and later writes. A pack's span can look like a leap of the clock, so only its marks may disprove its date.
@@ -44,7 +45,7 @@ local function surround(marks, time, floor, now)
 		around.skipped = not fitted[i]
 		if fitted[i] then around.index, around.before = mark.index, mark end
 	end
-	around.uncertain = uncertain
+	around.uncertain, around.steps = uncertain, clock.steps_back(times, 1)
 	return around
 end
 
@@ -111,6 +112,13 @@ local function contradicting_base(range, around, time)
 	end
 end
 
+-- Returns a later step back of a clock that may have been ahead at the first mark that is left out.
+local function later_step(steps, after, time)
+	for _, step in ipairs(after and steps or {}) do
+		if step.to > time and after.time / 1000 > step.ahead_since then return step end
+	end
+end
+
 local function warning(point, around, time)
 	local range, after = point.range, around.after
 	local uncertain = math.min(range.uncertain or math.huge, around.uncertain or math.huge)
@@ -121,6 +129,11 @@ local function warning(point, around, time)
 	if around.skipped then
 		return ("the writes after index %d were archived by a node with a wrong clock, so all of them are left out; to "
 			.. "choose among them, %s"):format(point.target.index, CHOOSE)
+	end
+	local step = later_step(range.steps, after, time) or later_step(around.steps, after, time)
+	if step then
+		return ("a clock went back to %s while the WAL archive was written, and may have been ahead until then, so writes "
+			.. "from before %s may be left out; to be sure, %s"):format(points.time(step.to), points.time(time), CHOOSE)
 	end
 	local base = point.by_date and range.misdated and point.backup or contradicting_base(range, around, time)
 	if point.late_until then

@@ -47,4 +47,25 @@ function clock.fit(times, floor, now)
 	return fitted, uncertain
 end
 
+---@class ClockStep  A step back. The clock may have been ahead until then.
+---@field to number  the time to which it went back
+---@field ahead_since number  the times after this one may be too late
+
+---Returns the steps back. A leap forward looks like a pause between writes, so it may lie in the first pause that is
+---as long as the step, or before all the times if there is none.
+---@param times number[]  in the order of the Raft log
+---@param first integer  a step to this position or an earlier one does not count
+---@return ClockStep[]
+function clock.steps_back(times, first)
+	local steps = {}
+	for i = first + 1, #times do
+		local length, pause = times[i - 1] - times[i] - clock.TOLERANCE, 2
+		if length > 0 then
+			while pause < i and times[pause] - times[pause - 1] < length do pause = pause + 1 end
+			table.insert(steps, { to = times[i], ahead_since = pause < i and math.min(times[pause - 1], times[i]) or 0 })
+		end
+	end
+	return steps
+end
+
 return clock

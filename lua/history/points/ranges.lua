@@ -27,6 +27,7 @@ local ranges = {}
 ---@field misdated boolean?  the marks do not confirm the date of its first snapshot
 ---@field undated boolean?  none of its times fits, so they are only what the files claim
 ---@field uncertain number?  see clock.fit
+---@field steps ClockStep[]  in its timeline and the ancestors
 
 ---@class SeriesDates
 ---@field series Series
@@ -108,7 +109,15 @@ local function date_series(series, floor, now)
 	end
 	local fitted, uncertain = clock.fit(times, floor, now)
 	for i, file in ipairs(dated) do dates.times[file] = fitted[i] or nil end
-	return dates, uncertain
+	return dates, uncertain, times
+end
+
+-- Appends the times of a series to those of the earlier ones, in which a leap may have begun, and its steps to theirs.
+local function add_steps(steps, earlier, dates, times)
+	table.insert(earlier, dates.floor > 0 and dates.floor or math.min(dates.series.bases[1].at, times[1] or math.huge))
+	local first = #earlier
+	table.move(times, 1, #times, first + 1, earlier)
+	for _, step in ipairs(clock.steps_back(earlier, first)) do table.insert(steps, step) end
 end
 
 -- Only a file with a higher revision is known to have a mark after the snapshot.
@@ -159,19 +168,20 @@ end
 ---@param now number?  the default is that of the history
 ---@return ArchiveRange[]
 function ranges.of(history, backup, now)
-	local list, dates, uncertain = {}, nil, math.huge
+	local list, dates, uncertain, steps, earlier = {}, nil, math.huge, {}, {}
 	for _, last in ipairs(ranges.lineage(history, backup)) do
 		local timeline = archive.timeline(history, last)
 		for _, series in ipairs(archive.series(history, last.cluster_id)) do
 			if series.timeline == timeline and series.bases[1] then
-				local since
-				dates, since = date_series(series, floor_of(history, series, dates), now or history.now)
+				local since, times
+				dates, since, times = date_series(series, floor_of(history, series, dates), now or history.now)
 				uncertain = math.min(uncertain, since or uncertain)
+				add_steps(steps, earlier, dates, times)
 				for _, run in ipairs(ranges.runs(series)) do table.insert(list, complete(run, dates, timeline)) end
 			end
 		end
 	end
-	for _, range in ipairs(list) do range.uncertain = uncertain < math.huge and uncertain or nil end
+	for _, range in ipairs(list) do range.uncertain, range.steps = uncertain < math.huge and uncertain or nil, steps end
 	return list
 end
 

@@ -143,7 +143,7 @@ describe("a restore to a time", function()
 
 		it("is behind, never includes its later writes", function()
 			boot(-40)
-			assert.equal("10 from 0", resolve(19))
+			assert.matches("^10 from 0: a clock went back .* may have been ahead", resolve(19)) -- the archive looks the same
 			for time, index in pairs { [20] = 20, [55] = 50, [80] = 80 } do
 				assert.matches(("^%d from 0: a clock went back"):format(index), resolve(time))
 			end
@@ -171,7 +171,8 @@ describe("a restore to a time", function()
 				assert(upkeep.pack(store, store:series()))
 				assert(upkeep.delete_packed(store, store:series()))
 				assert.is_true(24 - #store:series().files >= 6, "seed " .. seed)
-				assert.equal(expected, ends(), "seed " .. seed)
+				-- A pack hides where in it a leap began, so its earlier times may gain a warning.
+				assert.matches("^" .. expected:gsub("(%w)%f[ \0]", "%1!?") .. "$", ends(), "seed " .. seed)
 			end
 		end)
 

@@ -134,4 +134,19 @@ describe("in a random history", function()
 		end
 		assert(not failures[1], ("%d histories failed:\n%s"):format(#failures, table.concat(failures, "\n")))
 	end)
+
+	it("a restore to a time never ends early without a warning after the clock has leapt forward and back", function()
+		local failures = {}
+		for seed = SEED or 1, SEED or SEEDS do
+			local world = archive_history.new(seed, function() end)
+			world:leap()
+			local history = world:history()
+			local backup = tables.find(history.backups, "name", world.newest)
+			local ok, message = pcall(function()
+				for i = 1, #world.writes - 1 do check_time(world, history, backup, world.writes[i].time + 3) end
+			end)
+			failures[#failures + 1] = not ok and ("SEED=%d: %s"):format(seed, message) or nil
+		end
+		assert(not failures[1], ("%d histories failed:\n%s"):format(#failures, table.concat(failures, "\n")))
+	end)
 end)
