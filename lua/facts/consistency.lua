@@ -29,22 +29,30 @@ function consistency.pair(a, b)
 	return a < b and a .. " " .. b or b .. " " .. a
 end
 
-local function is_ahead(x, y)
-	return x.revision > y.revision + math.max(0, x.high - y.low)
+-- Returns by how much the revision of one member exceeds another's at the same index, at least.
+local function lead(xs, ys)
+	local most = -math.huge
+	for _, x in ipairs(xs) do
+		for _, y in ipairs(ys) do most = math.max(most, x.revision - y.revision - math.max(0, x.high - y.low)) end
+	end
+	return most
 end
 
+---Two members agree if neither is behind. Different samples may show that for each, so it also works under writes.
 ---@param xs RevisionSample[]  of one member
 ---@param ys RevisionSample[]  of another
 ---@return Relation
 function consistency.revisions(xs, ys)
-	local relation
-	for _, x in ipairs(xs) do
-		for _, y in ipairs(ys) do
-			if is_ahead(x, y) or is_ahead(y, x) then return "differ" end
-			if x.low == x.high and y.low == y.high and x.low == y.low then relation = "agree" end
-		end
-	end
-	return relation
+	local x, y = lead(xs, ys), lead(ys, xs)
+	return (x > 0 or y > 0) and "differ" or x == 0 and y == 0 and "agree" or nil
+end
+
+---Returns whether the first member has a lower revision than the second at the same index.
+---@param xs RevisionSample[]
+---@param ys RevisionSample[]
+---@return boolean
+function consistency.is_behind(xs, ys)
+	return lead(ys, xs) > 0
 end
 
 ---etcd has changed what it hashes between releases, so only members of one version can differ.
@@ -64,8 +72,8 @@ local function opponents(id, voters, differences)
 	return list
 end
 
-local function is_outvoted(id, voters, differences)
-	local against = opponents(id, voters, differences)
+local function is_outvoted(id, voters, differences, witnesses)
+	local against = opponents(id, witnesses, differences)
 	for _, one in ipairs(against) do
 		local allies = 0
 		for _, other in ipairs(against) do allies = allies + (differences[consistency.pair(one, other)] and 0 or 1) end
@@ -78,11 +86,12 @@ end
 ---no majority settles the difference.
 ---@param voters {id: Id}[]
 ---@param differences Differences
+---@param witnesses {id: Id}[]?  the voters that count towards a majority; by default all
 ---@return table<Id, "outvoted"|"disputed">
-function consistency.verdicts(voters, differences)
+function consistency.verdicts(voters, differences, witnesses)
 	local verdicts = {}
 	for _, voter in ipairs(voters) do
-		verdicts[voter.id] = is_outvoted(voter.id, voters, differences) and "outvoted" or nil
+		verdicts[voter.id] = is_outvoted(voter.id, voters, differences, witnesses or voters) and "outvoted" or nil
 	end
 	for _, voter in ipairs(voters) do
 		for _, other in ipairs(verdicts[voter.id] and {} or opponents(voter.id, voters, differences)) do

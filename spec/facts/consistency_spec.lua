@@ -37,6 +37,24 @@ describe("consistency.revisions", function()
 		end
 		assert.is_true(agreed > 0)
 	end)
+
+	it("finds agreement under writes, but never with a member that has dropped one", function()
+		math.randomseed(33)
+		local function series(dropped, offset)
+			local list = {}
+			for i = 1, 12 do
+				local read = 10 * i + offset -- the two members are never read at one index
+				list[i] = sample(read - dropped, read - math.random(0, 1), read + math.random(0, 1))[1]
+			end
+			return list
+		end
+		local agreed = 0
+		for _ = 1, 500 do
+			assert(consistency.revisions(series(0, 0), series(1, 5)) ~= "agree")
+			agreed = agreed + (consistency.revisions(series(0, 0), series(0, 5)) == "agree" and 1 or 0)
+		end
+		assert.is_true(agreed > 400)
+	end)
 end)
 
 describe("consistency.hashes", function()
