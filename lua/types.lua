@@ -108,6 +108,7 @@
 ---@field unrelated boolean?   it has the cluster ID of this node's data, but has never known its member
 ---@field outvoted boolean?    a majority of the voters agrees, and holds other data than this member
 ---@field disputed boolean?    its data differs from another member's, and no majority settles that
+---@field behind boolean?      it is disputed, and has a lower revision than another member at the same index
 ---@field digest string?       HashKV with the revisions that it covers; only after comparison.hashes
 ---@field peers table<Id, true>?  the members that it is connected to; only before a disruption
 ---@field db_size integer?     database size in bytes
@@ -188,6 +189,7 @@
 ---@field quorum boolean       some member gave verdict quorum
 ---@field strong boolean       a majority of the voters, me not among them, gave it themselves
 ---@field version string?      cluster version
+---@field disputed boolean?    the data of one of its members is disputed
 ---@field witnesses string[]   keys of the probes that told of it
 ---@field endpoints string[]   client URLs of those with verdict quorum, learners and outvoted members left out; the leader's first
 ---@field origin TimelineRecord?  only for `status` and `diagnose`

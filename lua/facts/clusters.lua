@@ -172,6 +172,7 @@ function facts.clusters(probes, me)
 				cluster.quorum = true
 				cluster.leader = cluster.leader or probe.leader
 				cluster.version = cluster.version or probe.cluster_version
+				cluster.disputed = cluster.disputed or probe.disputed
 				cluster.api = cluster.api or probe.api
 				table.insert(cluster.lists, probe.members)
 				-- The leader first: in etcd 3.4 a follower forwards a promotion without the login that came with it.

@@ -194,7 +194,7 @@ end
 
 -- Returns why a difference from all the other members would not show that the local data is the wrong one.
 local function doubt_about_others(run, f)
-	if comparison.may_be_copied(run, f.cluster) then
+	if comparison.may_be_copied(run, f) then
 		return "a member that differs from this one joined later, and may only have copied another's data"
 	end
 	local own = f.me.etcd_version -- the policy may give it without the patch number

@@ -3,7 +3,10 @@
 local log = require "core.log"
 local task = require "core.task"
 local backoff = require "util.backoff"
+local clusters = require "facts.clusters"
+local comparison = require "reconcile.observe.comparison"
 local datadir = require "etcd.storage.datadir"
+local divergence = require "report.divergence"
 local exit = require "reconcile.exit"
 local installer = require "etcd.storage.installer"
 local observe = require "reconcile.observe.observe"
@@ -18,16 +21,32 @@ local terminal = require "util.terminal"
 local POLL_INTERVAL = 0.5 -- seconds
 local LOCK_BACKOFF = { base = 1, cap = 15, jitter = 0.5 } -- each attempt hashes the keyspace
 local RUNNING = "etcd is running on this node; stop its service, then run this command again"
+local MAY_BE_COPIED = "a member that joined later may only have copied another's data, so this node may hold the last "
+	.. "copy of some writes. Start etcd here, without its initial corruption check, and run `etcd-bootstrap diagnose`. "
+	.. "To give up this node's data anyway, pass `--override survivors`"
 local NOT_DAMAGE = tables.set "flag certificate permission port disk-full version" -- classes of etcd's exit
 
 local abort = exit.aborter "cannot repair: "
 
+-- Returns how the supervisor's etcd last exited, or an empty table.
+local function last_exit(run)
+	local report = takeover.offered(run.policy.state_dir) and run.state:recall "supervise"
+	local last = type(report) == "table" and report.last_exit
+	return type(last) == "table" and last or {}
+end
+
 -- Returns why the supervisor's etcd is down, if the new member would fail in the same way.
 local function other_fault(run, f)
 	if f.me.running or repair.needed(run, f) or run.overrides["repair-needed"] then return nil end
-	local report = takeover.offered(run.policy.state_dir) and run.state:recall "supervise"
-	local last = type(report) == "table" and report.last_exit
-	return type(last) == "table" and NOT_DAMAGE[last.class] and tostring(last.reason) or nil
+	local last = last_exit(run)
+	return NOT_DAMAGE[last.class] and tostring(last.reason) or nil
+end
+
+-- A member that does not serve cannot be compared, so the safety gate sees only that the others agree.
+local function may_be_last_copy(run, f)
+	local member = repair.member(f)
+	if not member or clusters.answered(member, f.probes, "quorum") or run.overrides.survivors then return false end
+	return not repair.damaged(run, f) and last_exit(run).class ~= "data" and comparison.may_be_copied(run, f)
 end
 
 -- Returns the request and the facts, or logs the refusal.
@@ -43,7 +62,12 @@ local function review(run)
 		or { cause = "operator", reason = "an operator requested a rebuild of the local data", stopped = running }
 	request.manual = true
 	local decision = repair.review(run, f, request)
-	if decision.action ~= "repair" then return log.error("cannot repair: " .. decision.reason) end
+	if decision.action ~= "repair" then
+		local dispute = divergence.dispute(f)
+		if dispute then log.warn(dispute) end
+		return log.error("cannot repair: " .. decision.reason)
+	end
+	if may_be_last_copy(run, f) then return log.error("cannot repair: " .. MAY_BE_COPIED) end
 	request = repair.needed(run, f) or request -- the hashes may have shown the cause
 	request.manual = true
 	return request, f

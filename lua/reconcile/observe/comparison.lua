@@ -3,8 +3,8 @@
 -- A difference stands until the same kind of comparison shows the two members to agree. Differences of revisions last
 -- for the run. Those of hashes are expensive to find, so the state directory keeps them for commands such as `status`.
 --
--- A new member copies the leader's data, right or wrong. So one that joined while the local member was running does not
--- outvote it here, unless their hashes have agreed once.
+-- Only witnesses outvote a member; see witnesses.lua. With keep.verify or keep.repair, it takes equal hashes to become
+-- one. Otherwise equal revisions suffice.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local http = require "core.http"
@@ -15,16 +15,19 @@ local conclude = require "facts.conclude"
 local consistency = require "facts.consistency"
 local private = require "util.private"
 local lazy = require "util.lazy"
+local database = lazy "etcd.storage.database"
 local gateway = lazy "etcd.gateway"
 local tables = require "util.tables"
 local tasks = require "util.task"
+local witnesses = require "reconcile.observe.witnesses"
 
 local comparison = {}
 
--- `differences` of revisions; `witnesses`, the voters that may outvote the local member; `hashed`, once it has hashed.
-local state_of = private(function() return { differences = {} } end)
+-- By pair: `behind`, the member with the lower revision; `undecided`, if the last samples showed nothing; `agreed`, if
+-- they have agreed, and not differed since. `hashed` is set once the run has hashed.
+local state_of = private(function() return { behind = {}, undecided = {}, agreed = {} } end)
 
-local STATE_KEY, COPIES_KEY = "hash_differences", "possible_copies"
+local STATE_KEY = "hash_differences"
 local REVISION_ROUNDS, SAMPLES_PER_ROUND, HASH_ROUNDS, HASH_ATTEMPTS = 4, 3, 5, 5
 local STATUS_TIMEOUT, HASH_TIMEOUT = 1, 120 -- seconds
 local CATCH_UP = 0.2 -- seconds between two hashes, in which the last member applies the writes that it held back
@@ -55,9 +58,12 @@ local function decode(response)
 	if revision then return body, revision end
 end
 
+local function compares_hashes(run)
+	return run.policy.keep.verify or run.policy.keep.repair
+end
+
 local function recorded_hashes(run)
-	local keep = run.policy.keep
-	local recorded = (keep.verify or keep.repair or state_of(run).hashed) and run.state:recall(STATE_KEY)
+	local recorded = (compares_hashes(run) or state_of(run).hashed) and run.state:recall(STATE_KEY)
 	return type(recorded) == "table" and recorded or {}
 end
 
@@ -72,61 +78,77 @@ local function of_members(differences, cluster)
 	return next(kept) and kept or nil
 end
 
----Returns the voters that joined during this run, and whose hash has not agreed with the local member's since.
+---Returns the voters that are not on record as witnesses; none if there is no record.
 ---@param run Run
 ---@param cluster Cluster
 ---@return Id[]
 function comparison.newcomers(run, cluster)
-	local list, witnesses = {}, state_of(run).witnesses
-	if not witnesses then return list end
+	local list, standings = {}, witnesses.recorded(run.state, cluster)
+	if not standings then return list end
 	for _, voter in ipairs(clusters.voters(cluster)) do
-		if not witnesses[voter.id] then table.insert(list, voter.id) end
+		if standings[voter.id] ~= "witness" then table.insert(list, voter.id) end
 	end
 	return list
 end
 
-local function recorded_copies(run)
-	local recorded = run.state:recall(COPIES_KEY)
-	return type(recorded) == "table" and recorded or {}
+local function all_differences(run)
+	local differences = recorded_hashes(run)
+	for pair in pairs(state_of(run).behind) do differences[pair] = true end
+	return differences
 end
 
--- Records the local member's differences with newcomers, so that a restart does not make witnesses of them.
-local function note_copies(run, f, own, differences)
-	local keep, copies = run.policy.keep, recorded_copies(run)
-	if not state_of(run).witnesses and (keep.verify or keep.repair) then
-		state_of(run).witnesses = {}
-		for _, voter in ipairs(clusters.voters(f.cluster)) do state_of(run).witnesses[voter.id] = true end
-	end
-	for _, id in ipairs(comparison.newcomers(run, f.cluster)) do
-		local pair = consistency.pair(own, id)
-		copies[pair] = copies[pair] or differences[pair]
-	end
-	run.state:remember(COPIES_KEY, of_members(copies, f.cluster))
+-- Returns the members whose revision is lower than another's.
+local function members_behind(run, cluster)
+	local ids = {}
+	for _, id in pairs(of_members(state_of(run).behind, cluster) or {}) do ids[id] = true end
+	return ids
 end
 
-local function judge(run, f, differences)
-	local voters, own = clusters.voters(f.cluster), f.data_dir.member_id
-	if own and f.me.running then note_copies(run, f, own, differences) end
-	local verdicts = consistency.verdicts(voters, differences)
-	if verdicts[own] ~= "outvoted" then return verdicts end
-	local witnessed = tables.copy(differences)
-	for pair in pairs(recorded_copies(run)) do witnessed[pair] = nil end
-	if consistency.verdicts(voters, witnessed)[own] == "outvoted" then return verdicts end
-	for _, voter in ipairs(voters) do
-		if voter.id == own or differences[consistency.pair(own, voter.id)] then verdicts[voter.id] = "disputed" end
+-- Returns those too whose hashes differ, if the writes were too fast to show which of them is behind.
+local function doubted_members(run, f)
+	local ids, probes, differences = members_behind(run, f.cluster), voter_probes(f), recorded_hashes(run)
+	each_pair(probes, function(i, j, pair)
+		if differences[pair] and state_of(run).undecided[pair] and not state_of(run).behind[pair] then
+			ids[probes[i].member_id], ids[probes[j].member_id] = true, true
+		end
+	end)
+	return ids
+end
+
+local function witnesses_in(cluster, standings)
+	return tables.filter(clusters.voters(cluster), function(voter) return standings[voter.id] == "witness" end)
+end
+
+-- Returns whether this is the run of a supervisor whose member is being compared.
+local function may_begin_record(run, f)
+	return run.launch ~= nil and tables.find(voter_probes(f), "member_id", f.data_dir.member_id) ~= nil
+end
+
+-- Returns the verdicts, and updates the record of the witnesses.
+local function judge(run, f)
+	local memory, voters, differences = state_of(run), clusters.voters(f.cluster), all_differences(run)
+	local recorded = witnesses.recorded(run.state, f.cluster)
+	local standings = recorded or witnesses.presumed(run.state, f, doubted_members(run, f))
+	for pair in pairs(differences) do memory.agreed[pair] = nil end
+	witnesses.admit(standings, voters, memory.agreed)
+	local verdicts = consistency.verdicts(voters, differences, witnesses_in(f.cluster, standings))
+	for id, verdict in pairs(verdicts) do
+		if verdict == "outvoted" then standings[id] = "outvoted" end
+	end
+	if recorded or may_begin_record(run, f) and not next(memory.undecided) then
+		witnesses.record(run.state, f.cluster, standings)
 	end
 	return verdicts
 end
 
--- Returns whether a member is or was outvoted, which changes the endpoints of its cluster.
+-- Returns whether a verdict has changed, which the facts about the cluster depend on.
 local function mark(run, f)
-	local differences = recorded_hashes(run)
-	for pair in pairs(state_of(run).differences) do differences[pair] = true end
-	local verdicts, changed = judge(run, f, differences), false
+	local verdicts, behind, changed = judge(run, f), members_behind(run, f.cluster), false
 	for _, probe in pairs(f.probes) do
 		local verdict = probe.cluster_id == f.cluster.id and verdicts[probe.member_id]
-		changed = changed or probe.outvoted or verdict == "outvoted"
-		probe.outvoted, probe.disputed = verdict == "outvoted" or nil, verdict == "disputed" or nil
+		local outvoted, disputed = verdict == "outvoted" or nil, verdict == "disputed" or nil
+		changed = changed or probe.outvoted ~= outvoted or probe.disputed ~= disputed
+		probe.outvoted, probe.disputed, probe.behind = outvoted, disputed, disputed and behind[probe.member_id]
 	end
 	return changed
 end
@@ -151,21 +173,38 @@ local function add_samples(via, series)
 	return true
 end
 
-local function compare_revisions(run, f, differences)
-	local probes, open, series = voter_probes(f), {}, {}
+-- Probes that look alike prove nothing. So pairs are also sampled if the witnesses depend on the result.
+local function pairs_to_sample(run, f, probes)
+	local memory, standings, open = state_of(run), witnesses.recorded(run.state, f.cluster), {}
+	local first, differences = not standings and may_begin_record(run, f), recorded_hashes(run)
 	each_pair(probes, function(i, j, pair)
-		open[pair] = (differences[pair] or not look_alike(probes[i], probes[j])) or nil
+		local a, b = probes[i], probes[j]
+		local needed = first or not standings and differences[pair]
+		if standings and not compares_hashes(run) and not memory.agreed[pair] then
+			needed = standings[a.member_id] ~= "witness" or standings[b.member_id] ~= "witness"
+		end
+		open[pair] = (needed or memory.behind[pair] or not look_alike(a, b)) and true or nil
 	end)
+	return open
+end
+
+local function compare_revisions(run, f)
+	local memory, probes, series = state_of(run), voter_probes(f), {}
+	local open = pairs_to_sample(run, f, probes)
 	for i, probe in ipairs(probes) do series[i] = { probe = probe, applied = probe.applied } end
 	for _ = 1, REVISION_ROUNDS do
-		if not next(open) then return end
+		if not next(open) then break end
 		local via = gateway.via(run, f.cluster)
 		assert(tasks.map(series, function(one) return add_samples(via, one) end))
 		each_pair(probes, function(i, j, pair)
 			local relation = consistency.revisions(series[i], series[j])
-			if relation then differences[pair], open[pair] = relation == "differ" or nil, nil end
+			if not relation then return end
+			local lower = probes[consistency.is_behind(series[i], series[j]) and i or j]
+			memory.behind[pair], open[pair] = relation == "differ" and lower.member_id or nil, nil
+			if relation == "agree" and not compares_hashes(run) then memory.agreed[pair] = true end
 		end)
 	end
+	memory.undecided = open
 end
 
 ---(waits) Compares the revisions, and marks the probes by the result and by the last comparison of hashes.
@@ -173,7 +212,7 @@ end
 ---@param f Facts  from `conclude.preview`; `conclude.facts` must run afterwards, because it reads `probe.outvoted`
 function comparison.revisions(run, f)
 	if not f.cluster then return end
-	compare_revisions(run, f, state_of(run).differences)
+	compare_revisions(run, f)
 	mark(run, f)
 end
 
@@ -252,16 +291,13 @@ local function weigh_hashes(probes, hashes, suspected, differences)
 	return missed, unconfirmed
 end
 
-local function note_witnesses(run, f, digests)
-	local own, copies = f.data_dir.member_id, recorded_copies(run)
-	if not digests[own] or not state_of(run).witnesses then return end
-	for _, voter in ipairs(clusters.voters(f.cluster)) do
-		local pair = consistency.pair(own, voter.id)
-		if digests[voter.id] == digests[own] and not state_of(run).differences[pair] then -- a hash omits the later revisions
-			state_of(run).witnesses[voter.id], copies[pair] = true, nil
-		end
-	end
-	run.state:remember(COPIES_KEY, next(copies) and copies or nil)
+-- A hash omits the later revisions, so `judge` discards the agreement of members whose revisions differ.
+local function note_agreement(run, f, digests)
+	local probes = voter_probes(f)
+	each_pair(probes, function(i, j, pair)
+		local digest = digests[probes[i].member_id]
+		if digest and digest == digests[probes[j].member_id] then state_of(run).agreed[pair] = true end
+	end)
 end
 
 ---(waits) Compares HashKV at one revision, which makes each voter in turn read its whole keyspace. Sets `digest` in the
@@ -285,7 +321,8 @@ function comparison.hashes(run, f)
 		tasks.sleep(CATCH_UP)
 	end
 	run.state:remember(STATE_KEY, of_members(differences, f.cluster))
-	note_witnesses(run, f, digests)
+	note_agreement(run, f, digests)
+	if next(differences) then compare_revisions(run, f) end -- shows whether one side lacks writes
 	if mark(run, f) then conclude.facts(f) end
 	return not missed and not unconfirmed, digests
 end
@@ -299,7 +336,8 @@ end
 function comparison.accept(run, f, digests)
 	if comparison.hashes_differ(run, f.cluster) then return false end
 	if tables.any(voter_probes(f), function(probe) return not digests[probe.member_id] end) then return false end
-	note_witnesses(run, f, digests)
+	note_agreement(run, f, digests)
+	judge(run, f)
 	return true
 end
 
@@ -311,12 +349,19 @@ function comparison.hashes_differ(run, cluster)
 	return of_members(recorded_hashes(run), cluster) ~= nil
 end
 
----Returns whether the local member has differed from a current member that joined after it.
+---Returns whether too few of the other voters are witnesses to outvote the local member, whose etcd is stopped.
 ---@param run Run
----@param cluster Cluster
+---@param f Facts  with a cluster
 ---@return boolean
-function comparison.may_be_copied(run, cluster)
-	return of_members(recorded_copies(run), cluster) ~= nil
+function comparison.may_be_copied(run, f)
+	local data, doubted = f.data_dir, doubted_members(run, f)
+	local revision = data.applied and database.revision(run.place.database)
+	for _, probe in ipairs(revision and voter_probes(f) or {}) do
+		if probe.applied >= data.applied and probe.revision < revision then doubted[probe.member_id] = true end
+	end
+	local standings = witnesses.recorded(run.state, f.cluster) or witnesses.presumed(run.state, f, doubted)
+	local others = tables.filter(witnesses_in(f.cluster, standings), function(one) return one.id ~= data.member_id end)
+	return #others < clusters.majority(#clusters.voters(f.cluster))
 end
 
 return comparison

@@ -42,6 +42,7 @@ local succession = require "standing.succession"
 local tables = require "util.tables"
 local told = require "etcd.overrides"
 local twin = later "standing.twin"
+local witnesses = later "reconcile.observe.witnesses"
 
 local look = {}
 
@@ -140,6 +141,7 @@ local function record(run, f)
 	tell_oddities(run, f)
 	if f.me.running then known_members.update(run, f) end
 	if f.cluster and f.data_dir.state == "empty" then calling.prepare(run, f, true) end
+	if f.cluster and f.data_dir.state == "empty" and run.supervisor then witnesses.note_join(run.state, f.cluster) end
 	machines.look_for(run, alive.missing(f))
 	run.memory.probes, state_of(run).saw_quorum = f.probes, f.cluster ~= nil
 end

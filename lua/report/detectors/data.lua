@@ -7,6 +7,9 @@ local stale_urls = require "facts.stale_urls"
 
 local data = {}
 
+local DISPUTED_ALARM = "the alarm does not show whose data is wrong; follow \"No majority agrees\" in "
+	.. "docs/runbooks/damaged-data.md"
+
 ---@type Detector
 function data.detect(s, add)
 	local f, status = s.probed, s.supervisor or {}
@@ -25,8 +28,9 @@ function data.detect(s, add)
 	for _, cluster in ipairs(f.clusters) do
 		for _, alarm in ipairs(alarms.kinds(cluster)) do
 			local serves = cluster.quorum or health.of(f).quorum
+			local remedy = alarm.alarm == "CORRUPT" and cluster.disputed and DISPUTED_ALARM or alarms.remedy(cluster, alarm)
 			add("alarm", alarms.line(cluster, alarm),
-				serves and alarms.remedy(cluster, alarm) or "the alarm can be cleared only after the cluster has regained quorum")
+				serves and remedy or "the alarm can be cleared only after the cluster has regained quorum")
 		end
 	end
 	for _, line in ipairs(divergence.lines(f)) do add("data-diverged", line) end

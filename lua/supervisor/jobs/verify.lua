@@ -20,7 +20,7 @@ local verify_keys = require "etcd.verify_keys"
 ---@field private wanted {at: number, revision: integer?}?  since when one is due; it must begin after this revision
 ---@field private unsettled boolean?  it was incomplete, or found a difference
 ---@field private alarmed boolean?  a CORRUPT alarm was active then
----@field private covered table<Id, true>  the members that have been compared
+---@field private covered table<Id, true>  the voters that responded then
 ---@field private announced string?  the differences that were last logged
 local verify = job.class(function(services)
 	return { tracker = services.operations:track("verify", "compare the members' hashes"), covered = {} }
@@ -29,15 +29,23 @@ function verify.needs_policy(policy) return policy.keep.verify end
 
 local RECHECK_INTERVAL = 300 -- seconds
 
+local function responding(f)
+	local ids = {}
+	for _, voter in ipairs(clusters.voters(f.cluster)) do
+		ids[voter.id] = clusters.answered(voter, f.probes, "quorum") and true or nil
+	end
+	return ids
+end
+
 -- The periods follow the wall clock, so that all nodes find a difference at the same time. keep.repair alone compares
 -- hashes after a join, and under a CORRUPT alarm, which etcd 3.4 and 3.5 raise without naming a member.
 ---@private
-function verify:due(cluster)
-	local keep, now = self.services.policy.keep, task.time()
+function verify:due(f)
+	local keep, now, cluster = self.services.policy.keep, task.time(), f.cluster
 	if not keep.verify and not keep.repair then return false end
 	if tables.find(cluster.alarms, "alarm", "CORRUPT") and not self.alarmed then return true end
-	for _, id in ipairs(comparison.newcomers(self.services.run, cluster)) do
-		if not self.covered[id] then return true end
+	for id in pairs(comparison.newcomers(self.services.run, cluster)[1] and responding(f) or {}) do
+		if not self.covered[id] then return true end -- a newcomer must also agree with a voter that was down
 	end
 	if not self.last then return keep.verify or comparison.hashes_differ(self.services.run, cluster) end
 	if self.unsettled and math.abs(now - self.last) >= RECHECK_INTERVAL then return true end
@@ -56,10 +64,11 @@ function verify:announce(f)
 end
 
 ---@private
-function verify:conclude(cluster, complete)
+function verify:conclude(f, complete)
+	local cluster = f.cluster
 	self.last, self.wanted, self.alarmed = task.time(), nil, tables.find(cluster.alarms, "alarm", "CORRUPT") ~= nil
 	self.unsettled = not complete or comparison.hashes_differ(self.services.run, cluster)
-	for _, voter in ipairs(clusters.voters(cluster)) do self.covered[voter.id] = true end
+	self.covered = responding(f)
 	self.tracker:wait(nil)
 	self.tracker:record(complete, not complete and "not every voter returned a hash of the same revision" or nil)
 end
@@ -70,7 +79,7 @@ function verify:compare(seen)
 	local f = reprobe(self.services.run, seen)
 	if not f.cluster then return nil end
 	local complete, digests = comparison.hashes(self.services.run, f)
-	self:conclude(f.cluster, complete)
+	self:conclude(f, complete)
 	return not self.unsettled and digests or nil
 end
 
@@ -83,7 +92,7 @@ function verify:adopt(f, via)
 	local period, at = keep.verify, agreement.at_ms / 1000
 	if period and (at // period < wanted.at // period or at > task.time() + period) then return false end
 	if not comparison.accept(self.services.run, f, agreement.digests) then return false end
-	self:conclude(f.cluster, true)
+	self:conclude(f, true)
 	return true
 end
 
@@ -106,11 +115,11 @@ function verify:step(f)
 	self:announce(f)
 	if not f.cluster or not supervised.healthy(f) then return end
 	self.alarmed = self.alarmed and tables.find(f.cluster.alarms, "alarm", "CORRUPT") ~= nil
-	if not self:due(f.cluster) then
+	if not self:due(f) then
 		self.wanted = nil
 		return self.tracker:wait(nil)
 	end
-	if #clusters.voters(f.cluster) == 1 then return self:conclude(f.cluster, true) end
+	if #clusters.voters(f.cluster) == 1 then return self:conclude(f, true) end
 	if not self.wanted then
 		local outdated = self.unsettled or not self.last and self.services.policy.keep.verify -- etcd has just started
 		local own = outdated and clusters.answered({ id = f.me.running.member_id }, f.probes, "quorum")
@@ -120,7 +129,7 @@ function verify:step(f)
 end
 
 function verify:launch()
-	self.last, self.wanted = nil, nil
+	self.last, self.wanted, self.covered = nil, nil, {}
 end
 
 function verify:report(f)

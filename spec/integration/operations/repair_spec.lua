@@ -68,6 +68,18 @@ local function await_repair(w, name, count)
 	end, 60, name .. " is repaired")
 end
 
+-- A new member outvotes nobody until it has been seen to agree.
+local function await_witnesses(w, name)
+	world.wait(function()
+		local members = w:members(name)
+		local record = json.decode(world.read(w:machine(name).data .. ".state/memory.json")).witnesses or {}
+		for _, member in pairs(members and members.by or {}) do
+			if (record.members or {})[member.id] ~= "witness" then return false end
+		end
+		return members
+	end, 60, name .. " counts every member as a witness")
+end
+
 local function alarm(w, action, member_id)
 	return assert(cluster.call(w:client "a", "/v3/maintenance/alarm",
 		{ action = action, alarm = "CORRUPT", memberID = member_id })).alarms
@@ -95,6 +107,7 @@ describe("repair", function()
 				left = left:gsub(name, "")
 				local peer = kept.others("a b c", name)[1]
 				local old = w:members(peer).by[name].id
+				await_witnesses(w, name)
 				local dir = stop(w, name)
 				w:must_work(peer)
 				case[2](w, dir, peer)
@@ -108,6 +121,23 @@ describe("repair", function()
 			end
 		end)
 	end
+
+	world.it("counts a new member as a witness under busy writers, without hashes", function(w)
+		start(w, "a b c", "")
+		local writers, stopped = {}, false
+		for i = 1, 8 do
+			writers[i] = task.spawn(function()
+				while not stopped do w:put("a", "busy" .. i, "v") end
+			end)
+		end
+		w:stop "c"
+		w:wipe "c"
+		supervise(w, "c", "")
+		w:converge "a b c"
+		for _, name in ipairs { "a", "b", "c" } do await_witnesses(w, name) end
+		stopped = true
+		for _, writer in ipairs(writers) do writer:join() end
+	end)
 
 	world.it("rejoins with the previous command if etcd does not come up with the policy's", function(w)
 		local settings = "repair = true, rollout = true"

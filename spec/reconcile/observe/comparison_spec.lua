@@ -2,12 +2,15 @@
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
 local conclude = require "facts.conclude"
+local consistency = require "facts.consistency"
+local etcd = require "core.etcd"
 local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local registration = require "reconcile.registration"
 local replacement = require "reconcile.replacement"
 local report = require "report.members"
 local tasks = require "util.task"
+local witnesses = require "reconcile.observe.witnesses"
 
 describe("comparison", function()
 	local members, requests, hashed, run, comparison
@@ -41,9 +44,9 @@ describe("comparison", function()
 			body = json.encode { header = { revision = member.revision }, hash = hash, compact_revision = member.compacted } }
 	end
 
-	local function observe(names)
+	local function observe(names, own)
 		local f = build.seen(build.voters(names or "abc", names))
-		f.data_dir.member_id, f.me.running = build.id "a", { member_id = build.id "a" }
+		f.data_dir.member_id, f.me.running = build.id(own or "a"), { member_id = build.id(own or "a") }
 		for name in (names or "abc"):gmatch "." do
 			build.with(f.probes["i-" .. name], { revision = members[name].revision, applied = members[name].applied, api = "/v3" })
 		end
@@ -57,16 +60,23 @@ describe("comparison", function()
 		return table.concat(list, " ")
 	end
 
-	before_each(function()
-		members, requests, hashed = {}, 0, ""
-		for name in ("abc"):gmatch "." do members[name] = { revision = 5, applied = 10, hash = 7, compacted = -1 } end
+	-- Returns the run of a command. That of a supervisor has a launch.
+	local function new_run(keep, launch)
 		local stored = {}
-		run = { policy = { keep = { verify = 60 }, etcd = { tls = {} } }, memory = {}, state = {
+		return { policy = { keep = keep, etcd = { tls = {} } }, memory = {}, launch = launch, place = {}, state = {
 			remember = function(_, key, value) stored[key] = value and json.encode(value) end,
 			recall = function(_, key) return stored[key] and json.decode(stored[key]) end,
 		} }
+	end
+
+	before_each(function()
+		members, requests, hashed = {}, 0, ""
+		for name in ("abc"):gmatch "." do members[name] = { revision = 5, applied = 10, hash = 7, compacted = -1 } end
+		run = new_run { verify = 60 }
 		comparison = fresh("reconcile.observe.comparison", {
-			["util.lazy"] = function() return { via = function() return {} end, request = status } end,
+			["util.lazy"] = function()
+				return { via = function() return {} end, request = status, revision = function() return members.a.revision end }
+			end,
 			["core.http"] = { request = hashkv }, ["util.task"] = { map = tasks.map, sleep = function() end },
 		})
 	end)
@@ -114,6 +124,7 @@ describe("comparison", function()
 
 	for field, wrong in pairs { revision = 4, hash = 8 } do
 		it(("does not let a new member's copy of a wrong %s outvote the local member, also after a restart"):format(field), function()
+			run.launch = {}
 			observe "ab"
 			members.b[field], members.c[field] = wrong, wrong
 			for _ = 1, 2 do
@@ -126,6 +137,7 @@ describe("comparison", function()
 	end
 
 	it("counts a new member once its hash has agreed with the local member's", function()
+		run.launch = {}
 		observe "ab"
 		comparison.hashes(run, observe())
 		members.a.revision = 4
@@ -133,9 +145,96 @@ describe("comparison", function()
 	end)
 
 	it("outvotes a new member that alone is wrong", function()
+		run.launch = {}
 		observe "ab"
 		members.c.revision = 4
 		assert.equal("healthy healthy unhealthy", health(observe()))
+	end)
+
+	it("counts a new member by its revision without hashes, and then sends no more requests", function()
+		run = new_run({}, {})
+		observe "ab"
+		observe()
+		requests = 0
+		observe()
+		assert.equal(0, requests)
+		members.a.revision = 6
+		assert.equal("unhealthy healthy healthy", health(observe()))
+	end)
+
+	it("keeps a member outvoted when one of the intact ones is replaced", function()
+		run, members.d, members.a.revision = new_run({}, {}), members.c, 4
+		observe()
+		assert.equal("unhealthy healthy healthy", health(observe "abd"))
+	end)
+
+	it("does not count an outvoted member when an old one takes its snapshot", function()
+		run = new_run({}, {})
+		observe()
+		members.b.revision = 4
+		observe()
+		members.c.revision = 4
+		assert.equal("unknown unknown unknown", health(observe()))
+	end)
+
+	it("without a record, lets only the initial members outvote one that is ahead", function()
+		members.a.revision = 6
+		assert.matches("revision is highest on a %(%x+%), so", replacement.refusal(observe()))
+		local id = build.CLUSTER
+		finally(function() build.CLUSTER = id end)
+		build.CLUSTER = etcd.founded { build.id "a", build.id "b", build.id "c" }
+		assert.equal("unhealthy healthy healthy", health(observe()))
+	end)
+
+	it("without a record, spares a stopped member whose database is ahead", function()
+		local f = observe()
+		f.probes["i-a"], f.data_dir.applied = nil, 10
+		assert.is_false(comparison.may_be_copied(run, f))
+		members.a.revision = 6
+		assert.is_true(comparison.may_be_copied(run, f))
+	end)
+
+	it("honours the possible copies of 0.7.0 until they agree, and ignores another cluster's record", function()
+		run.launch, members.a.hash = {}, 8
+		run.state:remember("possible_copies", { [consistency.pair(build.id "a", build.id "c")] = true })
+		run.state:remember("witnesses", { cluster_id = "1", members = { [build.id "c"] = "witness" } })
+		comparison.hashes(run, observe())
+		assert.equal("unknown unknown unknown", health(observe()))
+		members.a.hash = 7
+		comparison.hashes(run, observe())
+		assert.is_nil(run.state:recall "possible_copies")
+	end)
+
+	it("never outvotes an intact member on any node, however one wrong member is copied", function()
+		for seed = 1, tonumber(os.getenv "SEEDS") or 60 do
+			math.randomseed(seed)
+			local keep, names, runs = { repair = seed % 2 == 0 or nil }, seed % 3 == 0 and "abcde" or "abc", {}
+			local field = keep.repair and #names == 3 and math.random(2) == 1 and "hash" or "revision"
+			local function pick() return string.char(names:byte(math.random(#names))) end
+			local function pass(own)
+				run = runs[own]
+				local f = observe(names, own)
+				if keep.repair then comparison.hashes(run, f) end
+				for name in names:gmatch "." do
+					assert(members[name][field] == 4 or not f.probes["i-" .. name].outvoted, "seed " .. seed)
+				end
+			end
+			for name in names:gmatch "." do
+				members[name], runs[name] = { revision = 5, applied = 10, hash = 7, compacted = -1 }, new_run(keep, {})
+			end
+			for name in names:gmatch "." do pass(name) end
+			members[pick()][field] = 4
+			for new in ("fghi"):sub(1, field == "hash" and 1 or 4):gmatch "." do
+				names = names:gsub(pick(), "")
+				members[new], runs[new], names = members[pick()], new_run(keep, {}), names .. new
+				witnesses.note_join(runs[new].state, { id = build.CLUSTER })
+				for _ = 1, 4 do
+					local name = pick()
+					if math.random(3) == 1 then runs[name] = build.with(new_run(keep, {}), { state = runs[name].state }) end
+					pass(name)
+				end
+			end
+		end
 	end)
 
 	it("ignores a hash that differs only once", function()

@@ -106,6 +106,14 @@ describe("the verify job", function()
 		assert.same({ true, false }, { at(0), at(1) })
 	end)
 
+	it("compares a newcomer again when a voter returns that was down", function()
+		local _, at = new { repair = true }
+		newcomers, f.probes["i-b"].verdict = { build.id "c" }, "refused"
+		assert.same({ true, false }, { at(0), at(1) })
+		f.probes["i-b"].verdict, etcd.agreement = "quorum", nil
+		assert.same({ true, false }, { at(2), at(3) })
+	end)
+
 	it("fails while a member is outvoted, also without keep.verify", function()
 		local job = new {}
 		assert.equal("ok", job:report(f).condition)

@@ -1,0 +1,91 @@
+-- witnesses.lua - the voters whose data counts as evidence against another member's.
+--
+-- Invariant: a copy is no second witness. A new member copies the leader's data, right or wrong, so it becomes one
+-- only once it has agreed with every other voter that is not outvoted. The rule is the same on every node.
+--
+-- Only a supervisor begins a record, since nothing else would keep it current. Without one, every voter is presumed to
+-- be a witness, unless it may lack writes that another one has.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local consistency = require "facts.consistency"
+local etcd = require "core.etcd"
+local tables = require "util.tables"
+
+local witnesses = {}
+
+local STATE_KEY = "witnesses"
+local COPIES_KEY = "possible_copies" -- of 0.7.0: the local member's differences with members that joined after it
+
+---@alias Standings table<Id, "witness"|"outvoted">  a voter without an entry may be a copy
+
+---@return {members: Standings?, joined: boolean?}
+local function record_of(state, cluster)
+	local record = state:recall(STATE_KEY)
+	return type(record) == "table" and record.cluster_id == cluster.id and record or {}
+end
+
+---@param state State
+---@param cluster Cluster
+---@return Standings?
+function witnesses.recorded(state, cluster)
+	local members = record_of(state, cluster).members
+	return type(members) == "table" and members or nil
+end
+
+---Records the standings of the current voters.
+---@param state State
+---@param cluster Cluster
+---@param standings Standings
+function witnesses.record(state, cluster, standings)
+	local members, complete = {}, true
+	for _, voter in ipairs(clusters.voters(cluster)) do
+		members[voter.id], complete = standings[voter.id], complete and standings[voter.id] == "witness"
+	end
+	state:remember(STATE_KEY, { cluster_id = cluster.id, members = members })
+	if complete then state:remember(COPIES_KEY, nil) end
+end
+
+---Records that this node is about to join, so that its own member is not presumed to be a witness.
+---@param state State
+---@param cluster Cluster
+function witnesses.note_join(state, cluster)
+	if witnesses.recorded(state, cluster) then return end
+	state:remember(STATE_KEY, { cluster_id = cluster.id, joined = true })
+end
+
+-- A cluster's ID is the hash of its initial members' IDs.
+local function are_initial(voters, cluster)
+	local ids = {}
+	for i, voter in ipairs(voters) do ids[i] = voter.id end
+	return etcd.founded(ids) == cluster.id
+end
+
+---Returns the standings that apply without a record.
+---@param state State
+---@param f Facts  with a cluster
+---@param doubted table<Id, true>  the members that may lack writes
+---@return Standings
+function witnesses.presumed(state, f, doubted)
+	local voters, own, copies = clusters.voters(f.cluster), f.data_dir.member_id, state:recall(COPIES_KEY)
+	local standings = {}
+	for _, voter in ipairs(voters) do
+		local joined = voter.id == own and record_of(state, f.cluster).joined
+			or own and type(copies) == "table" and copies[consistency.pair(own, voter.id)]
+		if not joined and not doubted[voter.id] or are_initial(voters, f.cluster) then standings[voter.id] = "witness" end
+	end
+	return standings
+end
+
+---Makes witnesses of the voters that have agreed with all others that are not outvoted.
+---@param standings Standings  updated
+---@param voters {id: Id}[]
+---@param agreed table<string, true>  by consistency.pair
+function witnesses.admit(standings, voters, agreed)
+	local peers = tables.filter(voters, function(voter) return standings[voter.id] ~= "outvoted" end)
+	for _, voter in ipairs(voters) do
+		local function is_open(peer) return peer ~= voter and not agreed[consistency.pair(voter.id, peer.id)] end
+		if not tables.any(peers, is_open) then standings[voter.id] = "witness" end
+	end
+end
+
+return witnesses
