@@ -26,8 +26,10 @@ end
 ---Returns the members that qualify. Pure.
 ---@param members {via: Via, first: {revision: number}, second: {revision: number}}[]  with the results of two rounds
 ---@param voters integer
+---@param known {disputed: boolean?}?  in a disputed cluster no majority counts, since it may consist of copies
 ---@return BackupMember[]
-function member_choice.judge(members, voters)
+function member_choice.judge(members, voters, known)
+	local disputed = known and known.disputed
 	local chosen, majority = {}, facts.majority(voters)
 	for _, member in ipairs(members) do
 		local against, behind = 0, false
@@ -36,8 +38,8 @@ function member_choice.judge(members, voters)
 				against, behind = against + 1, behind or is_behind(member, other)
 			end
 		end
-		local confirmed = against == 0 or #members - against >= majority
-		if confirmed or against < majority and not behind then
+		local confirmed = not disputed and (against == 0 or #members - against >= majority)
+		if confirmed or (disputed or against < majority) and not behind then
 			table.insert(chosen, { via = member.via, disputed = not confirmed or nil })
 		end
 	end
@@ -63,7 +65,7 @@ function member_choice.list(via, cluster)
 		members = responding
 	end
 	if not members[1] then return nil, failure.message, failure.code end
-	local chosen = member_choice.judge(members, #facts.voters(cluster))
+	local chosen = member_choice.judge(members, #facts.voters(cluster), cluster)
 	if chosen[1] then return chosen end
 	return nil, "the members have different revisions, so their data may be wrong; compare them with "
 		.. "`etcdctl endpoint hashkv --cluster`", "conflict"

@@ -37,7 +37,7 @@ local NAME_ATTEMPTS = 7 -- every node may pick the same name in the same second
 local ROOM_ATTEMPTS = 20
 local CORRUPT = "the cluster has a CORRUPT alarm, so its data may be wrong and the existing backups must stay; run "
 	.. "etcd-bootstrap diagnose"
-local DISPUTED = "the members have different revisions, and no majority shows which is right"
+local DISPUTED = "the members hold different data, and no majority shows which is right"
 local STORE_ERRORS = { io = true, http = true, denied = true, throttled = true } -- a full store may cause any of these
 
 ---@class BackupAttempt

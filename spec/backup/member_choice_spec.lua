@@ -12,6 +12,8 @@ describe("the choice of a member for a backup", function()
 		["takes the higher of two that disagree, as disputed"] = { "a9-9 b60-60", 3, "b?" },
 		["does not take two of five for a majority"] = { "a9-9 b60-60 c60-60", 5, "b? c?" },
 		["rejects three members that all disagree"] = { "a9-9 b20-20 c60-60", 3, "" },
+		["takes the highest of a disputed cluster"] = { "a60-60 b9-9 c9-9", 3, "a?", disputed = true },
+		["confirms no member if only the hashes are disputed"] = { "a9-9 b9-9", 3, "a? b?", disputed = true },
 		["accepts the only member that responds"] = { "a9-9", 3, "a" },
 	} do
 		it(what, function()
@@ -19,7 +21,7 @@ describe("the choice of a member for a backup", function()
 			for name, first, second in case[1]:gmatch "(%l)(%d+)%-(%d+)" do
 				table.insert(members, { via = name, first = { revision = tonumber(first) }, second = { revision = tonumber(second) } })
 			end
-			for i, member in ipairs(member_choice.judge(members, case[2])) do chosen[i] = member.via .. (member.disputed and "?" or "") end
+			for i, member in ipairs(member_choice.judge(members, case[2], case)) do chosen[i] = member.via .. (member.disputed and "?" or "") end
 			assert.equal(case[3], table.concat(chosen, " "))
 		end)
 	end
