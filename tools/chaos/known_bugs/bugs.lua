@@ -178,4 +178,9 @@ return {
 		release = V0_7, settings = { SCENARIO = "partial_loss", SEED = 15 },
 		patterns = { "invariant 12 %(missed fault%): " },
 	},
+	{
+		finds = "A leader that has dropped writes is copied, and the advice is to repair the intact member.",
+		release = V0_7, settings = { SCENARIO = "divergence", SEED = 4 },
+		patterns = { "invariant intact member blamed: " },
+	},
 }
