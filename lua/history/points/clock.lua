@@ -52,7 +52,7 @@ end
 ---@field ahead_since number  the times after this one may be too late
 
 ---Returns the steps back. A leap forward looks like a pause between writes, so it may lie in the first pause that is
----as long as the step, or before all the times if there is none.
+---as long as the step. Without such a pause, only the times that the clock went through again are in doubt.
 ---@param times number[]  in the order of the Raft log
 ---@param first integer  a step to this position or an earlier one does not count
 ---@return ClockStep[]
@@ -62,7 +62,7 @@ function clock.steps_back(times, first)
 		local length, pause = times[i - 1] - times[i] - clock.TOLERANCE, 2
 		if length > 0 then
 			while pause < i and times[pause] - times[pause - 1] < length do pause = pause + 1 end
-			table.insert(steps, { to = times[i], ahead_since = pause < i and math.min(times[pause - 1], times[i]) or 0 })
+			table.insert(steps, { to = times[i], ahead_since = pause < i and math.min(times[pause - 1], times[i]) or times[i] })
 		end
 	end
 	return steps

@@ -143,7 +143,7 @@ describe("a restore to a time", function()
 
 		it("is behind, never includes its later writes", function()
 			boot(-40)
-			assert.matches("^10 from 0: a clock went back .* may have been ahead", resolve(19)) -- the archive looks the same
+			assert.equal("10 from 0", resolve(19))
 			for time, index in pairs { [20] = 20, [55] = 50, [80] = 80 } do
 				assert.matches(("^%d from 0: a clock went back"):format(index), resolve(time))
 			end
