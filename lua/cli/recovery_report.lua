@@ -10,7 +10,8 @@ local report = {}
 ---@param data DataDir
 ---@return string
 function report.beyond_wal(last, data)
-	return (data.applied or 0) > last and (" (compare by index %d, which the database has)"):format(data.applied) or ""
+	if (data.applied or 0) <= last then return "" end
+	return ("; the database reaches index %d, so it is newer than any WAL with a lower index"):format(data.applied)
 end
 
 local function row(name, progress, state)
@@ -59,7 +60,7 @@ Recover on the node whose WAL ends with the highest term, then the highest index
 ]]
 
 local ORDERED = [[
-`recover --cluster --yes` compares the nodes whose supervisors respond, and refuses on one that is behind.
+If etcd runs under a supervisor on all of them, `recover --cluster --yes` makes that comparison for you.
 ]]
 
 local REJOIN = [[

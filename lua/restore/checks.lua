@@ -222,28 +222,40 @@ local function no_newer_writes(job, f)
 	return table.concat(parts, ". ")
 end
 
--- A survivor reports the end of its log once it has stopped. Of damaged data, only further commits count.
+-- A survivor reports the end of its log once it has stopped. An intact one is named before a damaged one.
 local function no_survivor_ahead(job, f)
 	local own, damaged = f.recovery.progress, nil
 	local logs = { own } ---@type (RaftProgress|Candidate)[]
 	for _, node in ipairs(not job.run.overrides.survivors and job.scope.nodes or {}) do
 		local order, member = (node.response or {}).order, (node.response or {}).stopped
 		if member and order and order.cluster_id == job.scope.cluster_id and not node.mine then
-			local other = { name = node.name, committed = member.committed, term = member.term, last = member.committed }
+			local other = { name = node.name, committed = member.committed, term = member.term,
+				last = math.max(member.index, member.committed) }
 			if not member.damaged then
-				other.last, logs[#logs + 1] = math.max(member.index, member.committed), other
-			elseif other.committed > (own.committed or 0) and ranking.compare(own, other) == "behind" then
+				table.insert(logs, other)
+			elseif ranking.compare(own, other) == "behind" then
 				damaged = other
+			else
+				warn(job, ("node %s may have newer writes in the damaged part of its data"):format(node.name))
 			end
 		end
 	end
 	local best = ranking.newest(logs)[1]
 	if best ~= own then
-		return ("node %s is further ahead (its log ends at index %d, term %d); run `%s` on that node to lose fewer writes")
-			:format(best.name, best.last, best.term, command(job, {}))
+		return ("node %s is further ahead (its log ends at index %d, term %d); run `%s` on that node to lose fewer writes. "
+			.. "Only if it cannot recover, add `--override survivors` here"):format(best.name, best.last, best.term,
+			command(job, {}))
 	end
-	return damaged and ("node %s has newer writes (commit index %d), but its data is damaged. To give them up, run `%s`")
-		:format(damaged.name, damaged.committed, command(job, { with = { "--override", "survivors" } }))
+	return damaged and ("node %s has a newer log (index %d), but its data is damaged. If a volume is only unmounted, mount "
+		.. "it, and recover there. To give up the newer writes, run `%s`"):format(damaged.name, damaged.last,
+		command(job, { with = { "--override", "survivors" } }))
+end
+
+-- This node's interrupted order would block the better node. The same refusal at the step "stopped" cancels it.
+local function no_survivor_ahead_yet(job, f)
+	local pending = job.scope.pending
+	local interrupted = pending and pending.id == job.scope.issued and not pending.complete
+	return not interrupted and no_survivor_ahead(job, f)
 end
 
 -- Describes the newer writes in this node's data. Damaged data may only lack its WAL volume.
@@ -334,7 +346,7 @@ local FORMS = {
 		staged = { login_works },
 	},
 	recovery = {
-		observed = { not_paused, node_usable, one_old_cluster, order_possible, no_survivor_ahead, nodes_can_join },
+		observed = { not_paused, node_usable, one_old_cluster, order_possible, no_survivor_ahead_yet, nodes_can_join },
 		stopped = { no_survivor_ahead, nodes_can_join },
 	},
 }

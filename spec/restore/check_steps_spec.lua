@@ -250,6 +250,8 @@ local LIMITS = {
 		{ "only warns with --override cannot-join", "^warn: ", quorum, full_disk, option "ignore_joins" },
 	},
 	["recovery observed"] = {
+		{ "leaves the refusal to the step that cancels its own interrupted order", PASSES, ahead, ordered "1" },
+		{ "refuses at once after another node's order", refused "further ahead", ahead, ordered "2" },
 		{ "advises a plain recover without a supervisor", "stay down, and run `[^`]*recover[^`]* %-%-yes`", unsupervised },
 	},
 	["recovery stopped"] = {
@@ -259,8 +261,8 @@ local LIMITS = {
 		{ "refuses a longer log without further commits", refused "b is further ahead.*index 61", stopped { index = 61 } },
 		{ "accepts an equal log", PASSES, stopped { index = 60 } },
 		{ "accepts a longer log of an earlier term", PASSES, stopped { term = 1, index = 70 } },
-		{ "accepts a longer log in damaged data", PASSES, stopped { term = 3, index = 61, damaged = true } },
-		{ "sends nobody to damaged data", refused "damaged.*%-%-override survivors", stopped { committed = 61, damaged = true } },
+		{ "warns of damaged data that shows no newer log", "^warn: node b may have", stopped { damaged = true } },
+		{ "sends nobody to damaged data", refused "damaged.*%-%-override survivors", stopped { index = 61, damaged = true } },
 		{ "counts the entries that only its database has", PASSES, stopped { index = 65 },
 			function() f.recovery.progress.committed = 70 end },
 		{ "names the newest of several logs", refused "node c is", stopped { index = 61 }, function()

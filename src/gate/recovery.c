@@ -122,7 +122,8 @@ bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
 }
 
 /* Refuses if the other node has committed more than this node's log can hold. */
-static bool not_behind(const struct view *v, const struct probe *p, struct why *why)
+static bool not_behind(
+    const struct view *v, const struct probe *p, const char *option, struct why *why)
 {
 	const struct progress *own = &v->recovery.own, *other = &p->progress;
 	double last = own->last > own->committed ? own->last : own->committed;
@@ -131,13 +132,13 @@ static bool not_behind(const struct view *v, const struct probe *p, struct why *
 	if (other->committed > last)
 		return rule_no(why,
 		    "node %s is further ahead (commit index %.0f, this node %.0f); run "
-		    "`etcd-bootstrap recover` on that node to lose fewer writes",
-		    p->key, other->committed, last);
+		    "`etcd-bootstrap recover%s` on that node to lose fewer writes",
+		    p->key, other->committed, last, option);
 	if (other->committed < 0 && v->recovery.ceiling > 0 && other->revision > ceiling)
 		return rule_no(why,
 		    "node %s is further ahead (revision %.0f, this node at most %.0f); run "
-		    "`etcd-bootstrap recover` on that node to lose fewer writes",
-		    p->key, other->revision, ceiling);
+		    "`etcd-bootstrap recover%s` on that node to lose fewer writes",
+		    p->key, other->revision, ceiling, option);
 	return true;
 }
 
@@ -259,7 +260,7 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 			    "or use `--override survivors`, which skips every check for better "
 			    "data",
 			    q->key);
-		if (is_survivor(v, q) && !not_behind(v, q, why))
+		if (is_survivor(v, q) && !not_behind(v, q, p->ordered ? " --cluster" : "", why))
 			return false;
 	}
 	/* An order stops the running survivors, and then compares the ends of their logs. */

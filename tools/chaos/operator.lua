@@ -29,11 +29,13 @@ local REPEAT_AFTER = 30 -- seconds
 ---@param views {node: string, output: string}[]
 ---@return string?
 function operator.furthest(views)
-	local best, name = -1, nil
+	local function applied(view) return tonumber(view.output:match "\nWAL [^\n]*database reaches index (%d+)") end
+	local best, name, floor = -1, nil, 0
+	for _, view in ipairs(views) do floor = math.max(floor, applied(view) or 0) end
 	for _, view in ipairs(views) do
 		local index, term = view.output:match "\nWAL +last index (%d+), term (%d+)"
-		index = view.output:match "\nWAL [^\n]*compare by index (%d+)" or index
-		local progress = index and (tonumber(term) << 32) + tonumber(index) or -1
+		index = applied(view) or tonumber(index)
+		local progress = index and index >= floor and (tonumber(term) << 32) + index or -1
 		if progress > best then best, name = progress, view.node end
 	end
 	return name

@@ -154,10 +154,10 @@ local function compare_wals(f, result)
 		.. "revisions. Compare the line `WAL` of this report on each that still has its data. Take the highest term, then "
 		.. "the highest last index"):format(result.undecided)
 	if not (f.supervisor or {}).running then
-		return text .. ". Then stop the service on that node, and start it again afterwards"
+		return text .. ". Then stop the service on that node if it runs, and start it afterwards"
 	end
-	return text .. ". `recover --cluster --yes` also compares the nodes whose supervisors respond"
-		.. (result.cluster_command and "" or ", but needs most of those that are not terminated or empty")
+	return text .. ". If etcd runs under a supervisor on all of them, `recover --cluster --yes` makes that comparison "
+		.. "for you"
 end
 
 ---@return NextStep

@@ -195,7 +195,10 @@ function issuer:obstacle()
 		end
 		running[#running + 1] = node.state == "running" and node.name or nil
 	end
-	if running[1] and (not self.binding or self:compares()) then return scope.unable(running) end
+	if running[1] and self:compares() then
+		return scope.unable(running) .. " once `etcd-bootstrap diagnose` there shows no newer WAL than it does here"
+	end
+	if running[1] and not self.binding then return scope.unable(running) end
 	return not enough and scope.too_few(missing) or nil
 end
 
@@ -216,6 +219,10 @@ function issuer:collect()
 	local _ <close> = self:poll_nodes()
 	local responses_due = task.now() + scope.response_time(run)
 	local deadline = self.binding and task.now() + run.timeout or responses_due
+	if self:unheard()[1] then
+		log.info(("waiting up to %.0f s to compare the WALs of %s"):format(scope.response_time(run),
+			table.concat(self:unheard(), ", ")))
+	end
 	while true do
 		local obstacle, lost = self:obstacle()
 		local due = obstacle and deadline or self:unheard()[1] and responses_due

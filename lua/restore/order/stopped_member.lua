@@ -13,7 +13,7 @@ return function(place)
 	local extent = datadir.extent(place) or {}
 	local index, revision = extent.index or 0, database.revision(place.database) or 0
 	local applied = database.applied(place.database)
-	local damaged = data.state ~= "member" or database.unopenable(place.database)
+	local damaged = data.state ~= "member" or revision == 0
 		or (stored_alarms.corrupt(place.database) or {})[data.member_id]
 	return { term = extent.term or 0, index = index, committed = math.max(extent.committed or 0, applied or 0),
 		revision = revision, ceiling = revision + math.max(0, index - (applied or index)), damaged = damaged or nil }

@@ -55,13 +55,14 @@ function ranking.newest(logs)
 	return unbeaten(unbeaten(logs, lacks_commits), function(log, other) return ranking.compare(log, other) == "behind" end)
 end
 
-local function reported(one)
-	return one.revision or one.ceiling or -1, one.applied or one.committed or -1
-end
-
 ---Sorts survivors by revision, index and name. That is an order for display, and does not show which log is newest.
 ---@param list (Survivor|Candidate)[]
 function ranking.sort(list)
+	-- After a restart, each node knows only its own commit index, and all must still arrive at one order.
+	local partial = tables.any(list, function(one) return one.revision and not one.committed end)
+	local function reported(one)
+		return one.revision or one.ceiling or -1, one.applied or not partial and one.committed or -1
+	end
 	table.sort(list, function(a, b)
 		local revision, index = reported(a)
 		local other_revision, other_index = reported(b)

@@ -116,6 +116,12 @@ describe("the ranking of survivors", function()
 		assert.is_true(refused > 0)
 	end)
 
+	it("does not put this node first because it alone knows its commit index", function()
+		local list = { { name = "b", revision = 7, committed = 9 }, { name = "a", revision = 7 } }
+		ranking.sort(list)
+		assert.equal("a", list[1].name)
+	end)
+
 	it("finds a newest log although one that lacks commits has the highest term", function()
 		local committed, deposed = { term = 2, last = 9, committed = 9 }, { term = 3, last = 5, committed = 4 }
 		local longest = { term = 2, last = 10, committed = 4 }
