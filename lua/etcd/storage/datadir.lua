@@ -220,18 +220,23 @@ local function received_nothing(place, dir, names)
 	return not tables.any(fs.list(place.snap) or {}, function(name) return name:find "%.snap" end)
 end
 
--- Without a snapshot file, etcd before 3.7 would start, and serve only the keys that are in the WAL.
+-- etcd would start, and serve only the keys that are in the WAL. Without a database, nothing shows that a full segment
+-- was the last one.
 local function lost_database(place, names, index)
-	local lost = index == 0 and wal.needs_database(place.wal, names, place.snap) and not db.written(place.database)
+	if index ~= 0 or wal.is_locked(place.wal, names) then return nil end
+	local cut = db.is_absent(place.database) and wal.missing_end(place.wal, names, math.maxinteger)
+	if cut then return ("%s, and so is the database %s"):format(cut, place.database) end
+	local lost = wal.needs_database(place.wal, names, place.snap) and not db.written(place.database)
 	return lost and ("the database %s is missing or empty, and the WAL lacks the keys that came from a restore, a "
-		.. "recovery or the leader's snapshot"):format(place.database) or nil
+		.. "recovery or the leader's snapshot (see the runbook damaged-data.md)"):format(place.database) or nil
 end
 
 -- Without this file, etcd before 3.7 takes its WAL for the whole history, and as the leader sends only that.
 local function lost_snapshot(place, names)
 	local base = wal.base(place.wal, names)
-	local version = base and (wal.newest_snapshot(place.snap) or base) < base and db.cluster_version(place.database)
-	return version and not etcd_version.at_least(version, "3.7.0")
+	if not base or (wal.newest_snapshot(place.snap) or base) >= base then return false end
+	local version = db.cluster_version(place.database) -- a database that etcd rebuilt from this WAL has none
+	return not (version and etcd_version.at_least(version, "3.7.0"))
 end
 
 -- Returns why a member whose database is usable must not start.

@@ -287,14 +287,21 @@ function wal.base(dir, names)
 	return (read_from(dir, names, 1) or {}).base
 end
 
----Returns whether a stopped etcd needs keys that neither its WAL nor a pending snapshot from the leader has. A deleted
----database shows no lock, so the WAL's lock tells whether etcd is stopped.
+---Returns whether an etcd is using the WAL. A deleted database shows no lock.
+---@param dir string
+---@param names string[]
+---@return boolean
+function wal.is_locked(dir, names)
+	return tables.any(names, function(name) return core.locked(dir .. "/" .. name) end)
+end
+
+---Returns whether etcd needs keys that neither its WAL nor a pending snapshot from the leader has.
 ---@param dir string
 ---@param names string[]
 ---@param snap_dir string
 ---@return boolean
 function wal.needs_database(dir, names, snap_dir)
-	local base = not tables.any(names, function(name) return core.locked(dir .. "/" .. name) end) and wal.base(dir, names)
+	local base = wal.base(dir, names)
 	return base and not has_state(snap_dir, 0, base) or false
 end
 

@@ -20,7 +20,7 @@ describe("the data of a stopped etcd", function()
 	after_each(function() here:remove() end)
 
 	local function write_database(applied, version)
-		local cluster = bolt.inline { { "clusterVersion", version or "3.7.0" } }
+		local cluster = bolt.inline { version ~= false and { "clusterVersion", version or "3.7.0" } or nil }
 		local meta = bolt.inline { { "consistent_index", string.pack(">i8", applied) } }
 		assert(fs.write(place.database, bolt.meta(0, 2, 1) .. bolt.meta(1, 2, 2)
 			.. bolt.leaf_page(2, { { "cluster", cluster, true }, { "meta", meta, true } })))
@@ -61,6 +61,12 @@ describe("the data of a stopped etcd", function()
 		end)
 	end
 
+	it("is incomplete if etcd has already rebuilt the database of a restored member from its WAL", function()
+		log:append(FIRST, vote(1, 1), snapshot(1, 1), entry(2, 2), commit(2))
+		write_database(2, false)
+		assert.is_string(datadir.read(place).incomplete)
+	end)
+
 	it("is intact if etcd was killed before it had renamed the leader's database", function()
 		log:append(snapshot(2, 9), commit(9))
 		write_database(0)
@@ -80,6 +86,8 @@ describe("the data of a stopped etcd", function()
 		for index = 2, 65 do log:append(entry(2, index, ("x"):rep(1000000)), commit(index)) end
 		assert.is_false(incomplete(65))
 		assert.is_true(incomplete(66))
+		assert(fs.remove(place.database))
+		assert.equal("damaged", datadir.read(place).state)
 		log:append(snapshot(2, 68))
 		assert.is_false(incomplete(68))
 		log:cut(69)
