@@ -90,8 +90,8 @@ end
 -- The gate refuses this start under every policy, and waiting would not change that.
 local function with_incomplete_data(plan, f)
 	local advice = f.cluster and f.cluster.id == f.data_dir.cluster_id and "run `etcd-bootstrap repair`" or plan.advice
-		or "leave the data in place, since its database may have the newest writes. The member can be repaired once the "
-		.. "others have quorum; without them, the cluster needs a recovery"
+		or "leave the data in place, since its database may have the newest writes. If other members regain quorum, "
+		.. "this one can be repaired. Otherwise the cluster needs a recovery"
 	return { action = "fail", row = plan.row, advice = advice,
 		reason = ("the data is incomplete: %s (see the runbook damaged-data.md)"):format(f.data_dir.incomplete) }
 end

@@ -5,6 +5,7 @@ local advice = require "restore.advice"
 local clusters = require "facts.clusters"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
+local datadir = require "etcd.storage.datadir"
 local drill = require "standing.drill"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
@@ -147,7 +148,7 @@ local function order_possible(job, f)
 	if message and found.pending and found.pending.id == found.issued then
 		return scope.unfinished(policy, message), job.options.yes and exit.TIMEOUT or nil
 	end
-	return message and ("%s. If they are lost or damaged, %s"):format(message, instead_of_order(job))
+	return message and ("%s. If they are lost or have no data to recover, %s"):format(message, instead_of_order(job))
 end
 
 local function supervisors_respond(job)
@@ -246,8 +247,8 @@ local function no_survivor_ahead(job, f)
 			.. "Only if it cannot recover, add `--override survivors` here"):format(best.name, best.last, best.term,
 			command(job, {}))
 	end
-	return damaged and ("node %s has a newer log (index %d), but its data is damaged. If a volume is only unmounted, mount "
-		.. "it, and recover there. To give up the newer writes, run `%s`"):format(damaged.name, damaged.last,
+	return damaged and ("node %s has a newer log (index %d), but its data is damaged. If a volume is only unmounted, "
+		.. "mount it, and recover there. To give up the newer writes, run `%s`"):format(damaged.name, damaged.last,
 		command(job, { with = { "--override", "survivors" } }))
 end
 
@@ -285,6 +286,12 @@ local function warn_of_newer_writes(job, f)
 	if not newer then return end
 	warn(job, ("--aside sets aside newer writes: %s. The new cluster lacks them; only the old data keeps them")
 		:format(newer))
+end
+
+local function warn_of_wal(job, f)
+	if f.data_dir.state ~= "damaged" or f.data_dir.applied ~= 0 or not datadir.extent(job.run.place) then return end
+	warn(job, "this node has lost its database, but its WAL may have writes after the backup, which a restore loses. To "
+		.. 'keep them, follow "No member has a database" in docs/runbooks/damaged-data.md')
 end
 
 -- Joining afterwards ---------------------------------------------------------------------------
@@ -331,12 +338,12 @@ end
 
 local FORMS = {
 	node = { -- the way out when all else refuses, so it must gain no refusal
-		observed = { etcd_stopped, no_quorum, node_usable, members_known },
+		observed = { etcd_stopped, no_quorum, node_usable, members_known, warn_of_wal },
 		chosen = { no_newer_writes, aside_allowed, versions_fit },
 		staged = { versions_fit, no_other_cluster, login_works, warn_of_newer_writes },
 	},
 	cluster = {
-		observed = { drill_on_spare_nodes, point_named, not_paused, node_usable, one_old_cluster },
+		observed = { drill_on_spare_nodes, point_named, not_paused, node_usable, one_old_cluster, warn_of_wal },
 		chosen = { time_settled, no_newer_writes, order_possible, versions_fit, supervisors_respond, nodes_can_join },
 		staged = { versions_fit, no_newer_writes, login_works },
 		stopped = { no_newer_writes, nodes_can_join },

@@ -83,8 +83,9 @@ local function risk(run, f, d, result)
 		text = ("%s This node's damaged data has newer writes (revision %d, against %d)."):format(text, own, kept)
 	end
 	local names = not_compared(f, d)
-	return not names[1] and text or ("%s Not compared: %s. They may have newer data, so go on only if that is lost or "
-		.. "damaged."):format(text, table.concat(names, ", "))
+	return not names[1] and text or ("%s Not compared: %s. They may have newer data, even if their etcd cannot start. "
+		.. "Get this report on each that is up, and go on only if none has newer data to recover.")
+		:format(text, table.concat(names, ", "))
 end
 
 -- Returns a responding cluster that has replaced this one, and so has the newer data.

@@ -35,13 +35,14 @@ local function told_data(data)
 	if data.unused or data.blank then
 		text = text .. (data.blank and ", nothing received yet" or ", bootstrap not completed")
 	end
+	if data.incomplete then text = text .. ", incomplete" end
 	if data.locked then text = text .. ", in use" end
 	return data.why ~= "" and text .. ", " .. data.why or text
 end
 
-local function told_log(log)
+local function told_log(log, data)
 	return ("last index %d, term %d, commit index %s"):format(log.index, log.term,
-		log.committed or "0")
+		log.committed or "0") .. recovery_report.beyond_wal(log.index, data)
 end
 
 local function told_claim(claim)
@@ -79,16 +80,16 @@ local function told_journal(journal)
 	return list
 end
 
-local function told_survivor(one, checked)
+local function told_survivor(one, d)
 	local text = one.name or "this node"
 	if one.revision then
 		text = ("%s: revision %d, applied index %s, term %s"):format(text, one.revision, one.applied or "unknown",
 			one.term or "unknown")
 	else
 		text = ("%s: status unavailable: %s%s"):format(text, one.why,
-			(one.mine or checked) and "" or ". Run `etcd-bootstrap diagnose` on that node")
+			(one.mine or d.step) and "" or ". Run `etcd-bootstrap diagnose` on that node")
 	end
-	if one.log then text = text .. "; WAL: " .. told_log(one.log) end
+	if one.log then text = text .. "; WAL: " .. told_log(one.log, d.facts.data_dir) end
 	return text
 end
 
@@ -162,9 +163,7 @@ local function tell_disk(say, d)
 	local f = d.facts
 	say("node", told_me(f.me))
 	say("data", told_data(f.data_dir))
-	if f.data_dir.state == "member" then
-		say("WAL", d.log and told_log(d.log) .. recovery_report.beyond_wal(d.log.index, f.data_dir) or d.log_why)
-	end
+	if f.data_dir.state == "member" then say("WAL", d.log and told_log(d.log, f.data_dir) or d.log_why) end
 	if f.data_dir.claim then say("pending", told_claim(f.data_dir.claim)) end
 	if d.asides > 0 then
 		say("old data", ("%s/member.aside-* (%d found, limit %d); delete the directories that you no longer need"):format(
@@ -199,7 +198,7 @@ function diagnosis.text(d)
 	if d.lost then
 		table.insert(lines, ("\nsurviving members of cluster %s%s:"):format(hex(d.lost.id),
 			(d.survivors[1] or {}).revision and ", highest reported revision first" or ""))
-		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one, d.step))) end
+		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one, d))) end
 		if not d.survivors[1] then table.insert(lines, "  none") end
 		if d.store_problem then table.insert(lines, "a backup may be newer: " .. printable(d.store_problem)) end
 		recommend(lines, d)

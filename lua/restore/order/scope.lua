@@ -312,7 +312,8 @@ end
 ---@return string
 function scope.too_few(names)
 	return ("too few nodes respond to be sure that the old cluster stays stopped (no response from %s). They are "
-		.. "down or cut off, or their etcd cannot start. Bring them back, or have the provider report them as terminated")
+		.. "down or cut off, or their etcd cannot start. Such a node may still have the newest data, which its own "
+		.. "`diagnose` shows. Bring them back, or have the provider report the lost ones as terminated")
 		:format(table.concat(names, ", "))
 end
 

@@ -43,7 +43,7 @@ local function read_requests(dir, applied, last, visit)
 	repeat
 		local entries, message, code = tail:read(READ_BYTES)
 		if code == "missing" then
-			message = ("this node's data is incomplete: Raft entry %d is in neither the database nor the WAL in %s")
+			message = ("this node's data has a gap: Raft entry %d is in neither the database nor the WAL in %s")
 				:format(index + #tail.held + 1, dir)
 		end
 		if not entries then return nil, message end

@@ -3,6 +3,7 @@
 local assert = require "luassert"
 local damage = require "spec.integration.damage"
 local datadir = require "etcd.storage.datadir"
+local history = require "spec.integration.history"
 local kept = require "spec.integration.kept"
 local world = require "spec.integration.world"
 
@@ -34,5 +35,25 @@ describe("a member without its last WAL segment", function()
 		assert.equal(0, (w:ends("a", { "--yes", verb = "recover" })))
 		w:boot "a"
 		w:must_get("a", "key", "value")
+	end)
+end)
+
+describe("a recovered member without its database", function()
+	world.it("keeps the writes after the backup by the runbook, of which a restore warns #invariant", function(w)
+		history.configure(w)
+		w:founded "a"
+		w:stop "a"
+		history.command(w, "a", 0, "recover", "--yes")
+		history.start(w, "a")
+		local name, place = history.back_up(w, "a", "saved"), datadir.at(w:machine "a".data)
+		w:must_put("a", "later", "only in the WAL")
+		w:stop "a"
+		world.succeed("sh", "-c", 'rm "$0"/*', place.snap)
+		assert.matches("No member has a database", history.command(w, "a", 4, "restore", "latest"))
+		history.command(w, "a", 0, "backup", "--from", name, "--export", place.database)
+		history.command(w, "a", 0, "recover", "--yes")
+		history.start(w, "a")
+		w:must_get("a", "k", "saved")
+		w:must_get("a", "later", "only in the WAL")
 	end)
 end)

@@ -67,7 +67,7 @@ describe("restore.recovery.replay", function()
 	} do
 		it("names the missing entry if " .. name, function()
 			log:append(entry(1, 1), entry(1, 2), table.unpack(records))
-			assert.matches("this node's data is incomplete: Raft entry 3 is in neither", after(1))
+			assert.matches("this node's data has a gap: Raft entry 3 is in neither", after(1))
 		end)
 	end
 
