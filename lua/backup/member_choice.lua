@@ -49,8 +49,9 @@ end
 ---(waits) Returns the members to try, followers first.
 ---@param via Via
 ---@param cluster Cluster
+---@param previous BackupMetadata?  of the last backup, whose dispute stands while a voter cannot be compared
 ---@return BackupMember[]?, string?, Code?
-function member_choice.list(via, cluster)
+function member_choice.list(via, cluster, previous)
 	local members, failure = {}, { message = "no member is reachable; run etcd-bootstrap diagnose", code = "quorum" }
 	for i = #via.endpoints, 1, -1 do
 		table.insert(members, { via = { endpoints = { via.endpoints[i] }, api = via.api, tls = via.tls, login = via.login } })
@@ -65,7 +66,9 @@ function member_choice.list(via, cluster)
 		members = responding
 	end
 	if not members[1] then return nil, failure.message, failure.code end
-	local chosen = member_choice.judge(members, #facts.voters(cluster), cluster)
+	local voters = #facts.voters(cluster)
+	local unsettled = previous and previous.disputed == true and #members < voters
+	local chosen = member_choice.judge(members, voters, { disputed = cluster.disputed or unsettled })
 	if chosen[1] then return chosen end
 	return nil, "the members have different revisions, so their data may be wrong; compare them with "
 		.. "`etcdctl endpoint hashkv --cluster`", "conflict"

@@ -167,7 +167,7 @@ local function take_from(job, member)
 	if not status then return nil, message, code end
 	local meta = describe(settings, job.cluster, status)
 	local name = backups.name(meta)
-	meta.data_dir = job.data_dir
+	meta.data_dir, meta.disputed = job.data_dir, member.disputed
 	local stored, ok, obstacle
 	stored, message, code = upload(job, via, status, name .. ".db")
 	if not stored then return nil, message, code end
@@ -202,7 +202,8 @@ end
 local function attempt(job, via, options)
 	read_history(job, options) -- first, so that every backup in it is older than the revisions read next
 	local name
-	local members, result, code = member_choice.list(via, job.cluster)
+	local previous = job.history and choice.last_good(job.history, etcd.hex(job.cluster.id))
+	local members, result, code = member_choice.list(via, job.cluster, previous and previous.meta)
 	job.disputed, job.full = not members or members[1].disputed, false
 	for _, member in ipairs(members or {}) do
 		for _ = 1, NAME_ATTEMPTS do

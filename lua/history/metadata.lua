@@ -19,6 +19,7 @@ local LIMIT = 1 << 20 -- bytes
 ---@field timeline TimelineRecord?  if the cluster was restored or recovered
 ---@field archive ArchivePosition?  if the cluster has a WAL archive
 ---@field extra boolean?  it was taken early for the WAL archive, and does not count for `backup.keep`
+---@field disputed boolean?  the members held different data, and no majority showed which was right
 ---@field restored_from string?  the same for earlier releases: a backup name or a cluster ID
 ---@field forks table<string, {revision: integer, taken: integer?, since: integer}>?  see forks.idle_sides
 

@@ -40,6 +40,7 @@ local repair = {}
 local STATE_KEY, AHEAD_KEY = "repair", "repair_ahead"
 local DATABASE_MARGIN, WAL_BYTES = 1.1, 128000000 -- etcd preallocates two WAL segments
 local SETTLE_TIMEOUT, RETRY_INTERVAL = 10, 0.5 -- seconds; stopping etcd may cause a leader election
+local MAY_BE_COPIED = "a member that joined later may only have copied another's data"
 local WAS_AHEAD = "this node's database was ahead of the other members at an earlier check, so they may have "
 	.. "lost writes that it still holds; to copy their data anyway, run `etcd-bootstrap repair --yes --override "
 	.. "survivors` [survivors]"
@@ -194,9 +195,7 @@ end
 
 -- Returns why a difference from all the other members would not show that the local data is the wrong one.
 local function doubt_about_others(run, f)
-	if comparison.may_be_copied(run, f) then
-		return "a member that differs from this one joined later, and may only have copied another's data"
-	end
+	if comparison.may_be_copied(run, f) then return MAY_BE_COPIED end
 	local own = f.me.etcd_version -- the policy may give it without the patch number
 	for _, probe in pairs(own and f.probes or {}) do
 		if probe.verdict == "quorum" and ("%s."):format(probe.version):find(own .. ".", 1, true) ~= 1 then
@@ -254,7 +253,9 @@ function repair.review(run, f, request)
 	local decision = request.manual and plan.of("repair", request.reason) or consult_rule(run, f, request)
 	if decision.action ~= "repair" then return decision end
 	local _, refusal = authorize(run, f, request, true)
+	local only_named = request.cause == "alarm" and not request.manual -- a wrong leader names the intact member
 	refusal = refusal or request.unanimous and doubt_about_others(run, f)
+		or only_named and comparison.may_be_copied(run, f) and MAY_BE_COPIED
 		or request.irreversible and obstacle_to_rejoin(run, f) or nil
 	return refusal and plan.wait(refusal, { cause = f.paused and "paused" or nil }) or decision
 end

@@ -16,6 +16,7 @@ local installer = lazy "etcd.storage.installer"
 local program = lazy "launch.program"
 local registration = lazy "reconcile.registration"
 local volumes = lazy "etcd.storage.volumes"
+local witnesses = require "reconcile.observe.witnesses"
 
 local boot = {}
 
@@ -68,6 +69,7 @@ end
 ---@return Run?, integer? status, string? tls_error
 function boot.enter(policy, options, state, extension, supervisor)
 	handover.resume(policy, state)
+	if not supervisor then witnesses.forget(state) end
 	local run, broken = runs.booting(policy, options, state, extension, supervisor)
 	repair_data_dir(run.place)
 	if boot.blocked_by_tls(run, broken) then return nil, exit.FAILED, broken end

@@ -5,10 +5,18 @@ local plan = require "sdk.plan"
 
 local divergence = {}
 
-local WAY_OUT = "compare them with `etcdctl endpoint hashkv --cluster`, but a member that joined later may only have "
-	.. "copied another's data. Make a member with the right data the leader (`etcdctl move-leader`). Then rejoin those "
-	.. "that differ from it, one at a time: stop the service, move `member` out of the data directory, and start the "
-	.. "service"
+local WAY_OUT = "save a snapshot of each member, and check which has your recent writes. Equal hashes do not show "
+	.. "that, since a new member copies the leader. Make a right member the leader (`etcdctl move-leader`), and rejoin "
+	.. 'those that differ from it, one at a time; see "No majority agrees" in docs/runbooks/damaged-data.md'
+
+local function hint(ahead, disputed)
+	if not ahead[1] then
+		return "a member that is down had a higher revision. Do not replace it, and copy its data directory before you "
+			.. "start it. Then "
+	end
+	return #ahead < #disputed and ("the revision is highest on %s, so either the others have lost writes, or writes were "
+		.. "applied twice there; "):format(table.concat(ahead, ", ")) or ""
+end
 
 ---Describes the disputed members, if there are any, and how to settle the dispute.
 ---@param f Facts
@@ -22,10 +30,8 @@ function divergence.dispute(f)
 		end
 	end
 	if not disputed[1] then return nil end
-	local hint = ahead[1] and #ahead < #disputed
-		and ("the revision is highest on %s, so the others may have lost writes; "):format(table.concat(ahead, ", "))
 	return ("the members hold different data, and no majority decides about %s; %s%s")
-		:format(table.concat(disputed, ", "), hint or "", WAY_OUT)
+		:format(table.concat(disputed, ", "), hint(ahead, disputed), WAY_OUT)
 end
 
 ---Returns a line for each outvoted member, and one for all disputed members.

@@ -1,5 +1,7 @@
 -- Which members a backup may be taken from.
 -- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local fresh = require "spec.support.fresh"
 local member_choice = require "backup.member_choice"
 
 describe("the choice of a member for a backup", function()
@@ -25,4 +27,17 @@ describe("the choice of a member for a backup", function()
 			assert.equal(case[3], table.concat(chosen, " "))
 		end)
 	end
+end)
+
+describe("the dispute of the last backup", function()
+	it("stands until every voter responds", function()
+		local list = fresh("backup.member_choice", {
+			["etcd.gateway"] = { call = function() return { header = { revision = "9" } } end } }).list
+		local function disputed(endpoints, previous)
+			return list({ endpoints = endpoints }, { members = build.members "abc" }, previous)[1].disputed
+		end
+		assert.is_true(disputed({ "b", "c" }, { disputed = true }))
+		assert.is_nil(disputed({ "a", "b", "c" }, { disputed = true }))
+		assert.is_nil(disputed({ "b", "c" }, {}))
+	end)
 end)

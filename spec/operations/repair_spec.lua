@@ -12,6 +12,8 @@ describe("the review of a repair", function()
 				hashes = function() model.refusal = nil end },
 			["operations.disruption"] = { obstacle = function() return model.partition end },
 			["report.restart_check"] = { obstacle = function() return model.host end },
+			["config.maintenance"] = { decide = function() return { action = "repair", reason = "go ahead" } end },
+			["etcd.storage.installer"] = { asides = function() return 0 end, ASIDES_KEPT = 1 },
 			["launch.pending"] = { of = function() return model.changes end },
 			["etcd.snapshot"] = { open = function() return nil, model.snapshot end },
 		})
@@ -19,8 +21,8 @@ describe("the review of a repair", function()
 		for _, probe in pairs(f.probes) do probe.version = "3.6.16" end
 		f.me.etcd_version, f.cluster.alarms = model.version, { model.alarm }
 		local run = supervisor.services { etcd = { version = model.version } }.run
-		run.overrides = model.overrides or {}
-		return repair.review(run, f, { manual = true, reason = "go ahead", [kind] = true }).reason
+		run.overrides, run.state.readonly = model.overrides or {}, false
+		return repair.review(run, f, { manual = kind ~= "alarm", cause = kind, reason = "go ahead", [kind] = true }).reason
 	end
 
 	it("keeps an etcd running that could not restart, if no new member could replace it", function()
@@ -41,6 +43,11 @@ describe("the review of a repair", function()
 		assert.equal("go ahead", review("irreversible", { changes = { program = true }, version = "3.6.17" }))
 		assert.matches("installed version is 3.7.0", review("irreversible", { changes = { program = true }, version = "3.7.0" }))
 		assert.matches("undo that", review("irreversible", { changes = { identity = true } }))
+	end)
+
+	it("does not act on an alarm beside copies", function()
+		assert.equal("go ahead", review("alarm", {}))
+		assert.matches("copied", review("alarm", { copied = true }))
 	end)
 
 	it("does not blame a failed corruption check on this member beside copies or another version", function()

@@ -22,8 +22,11 @@ local POLL_INTERVAL = 0.5 -- seconds
 local LOCK_BACKOFF = { base = 1, cap = 15, jitter = 0.5 } -- each attempt hashes the keyspace
 local RUNNING = "etcd is running on this node; stop its service, then run this command again"
 local MAY_BE_COPIED = "a member that joined later may only have copied another's data, so this node may hold the last "
-	.. "copy of some writes. Start etcd here, without its initial corruption check, and run `etcd-bootstrap diagnose`. "
-	.. "To give up this node's data anyway, pass `--override survivors`"
+	.. "copy of some writes. Copy its data directory first, because the leader can overwrite it. Then start etcd here, "
+	.. "without its initial corruption check, and run `etcd-bootstrap diagnose`. To give up this node's data instead, "
+	.. "pass `--override survivors`"
+local NOT_COMPARED = "no damage was found, and a stopped member is not compared with the others, so its data may be "
+	.. "the right one. Go on only if you know that it is wrong"
 local NOT_DAMAGE = tables.set "flag certificate permission port disk-full version" -- classes of etcd's exit
 
 local abort = exit.aborter "cannot repair: "
@@ -79,6 +82,7 @@ local function preview(policy, options)
 	if not request or not f then return exit.REFUSED end
 	io.stdout:write(terminal.escape(("Would move %s/member aside and rejoin as a new member, because %s."):format(
 		run.place.path, request.reason)), "\n"):flush()
+	if request.cause == "operator" and not f.me.running and last_exit(run).class ~= "data" then log.warn(NOT_COMPARED) end
 	local stop_first = f.data_dir.locked and not takeover.offered(policy.state_dir)
 	log.warn(("repair was a dry run and nothing was changed; to proceed, %srun this again with --yes")
 		:format(stop_first and "stop etcd on this node and " or ""))

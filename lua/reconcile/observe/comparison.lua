@@ -1,7 +1,7 @@
 -- comparison.lua - compares the voters' revisions and hashes, and sets `outvoted` or `disputed` in their probes.
 --
--- A difference stands until the same kind of comparison shows the two members to agree. Differences of revisions last
--- for the run. Those of hashes are expensive to find, so the state directory keeps them for commands such as `status`.
+-- A difference stands until the same kind of comparison shows the two members to agree. The state directory keeps it,
+-- since hashes are expensive, and a member that is down cannot be compared again.
 --
 -- Only witnesses outvote a member; see witnesses.lua. With keep.verify or keep.repair, it takes equal hashes to become
 -- one. Otherwise equal revisions suffice.
@@ -119,9 +119,10 @@ local function witnesses_in(cluster, standings)
 	return tables.filter(clusters.voters(cluster), function(voter) return standings[voter.id] == "witness" end)
 end
 
--- Returns whether this is the run of a supervisor whose member is being compared.
+-- Returns whether this is the run of a supervisor that compares its member with every voter.
 local function may_begin_record(run, f)
-	return run.launch ~= nil and tables.find(voter_probes(f), "member_id", f.data_dir.member_id) ~= nil
+	local probes = run.launch and voter_probes(f) or {}
+	return #probes == #clusters.voters(f.cluster) and tables.find(probes, "member_id", f.data_dir.member_id) ~= nil
 end
 
 -- Returns the verdicts, and updates the record of the witnesses.
@@ -136,7 +137,7 @@ local function judge(run, f)
 		if verdict == "outvoted" then standings[id] = "outvoted" end
 	end
 	if recorded or may_begin_record(run, f) and not next(memory.undecided) then
-		witnesses.record(run.state, f.cluster, standings)
+		witnesses.record(run.state, f.cluster, standings, of_members(memory.behind, f.cluster))
 	end
 	return verdicts
 end
@@ -190,6 +191,7 @@ end
 
 local function compare_revisions(run, f)
 	local memory, probes, series = state_of(run), voter_probes(f), {}
+	for pair, id in pairs(witnesses.differences(run.state, f.cluster)) do memory.behind[pair] = id end
 	local open = pairs_to_sample(run, f, probes)
 	for i, probe in ipairs(probes) do series[i] = { probe = probe, applied = probe.applied } end
 	for _ = 1, REVISION_ROUNDS do

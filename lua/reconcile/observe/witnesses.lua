@@ -18,7 +18,7 @@ local COPIES_KEY = "possible_copies" -- of 0.7.0: the local member's differences
 
 ---@alias Standings table<Id, "witness"|"outvoted">  a voter without an entry may be a copy
 
----@return {members: Standings?, joined: boolean?}
+---@return {members: Standings?, behind: table<string, Id>?, joined: boolean?}
 local function record_of(state, cluster)
 	local record = state:recall(STATE_KEY)
 	return type(record) == "table" and record.cluster_id == cluster.id and record or {}
@@ -32,16 +32,32 @@ function witnesses.recorded(state, cluster)
 	return type(members) == "table" and members or nil
 end
 
+---Returns the recorded pairs whose revisions differ, each with the member that is behind.
+---@param state State
+---@param cluster Cluster
+---@return table<string, Id>
+function witnesses.differences(state, cluster)
+	local behind = record_of(state, cluster).behind
+	return type(behind) == "table" and behind or {}
+end
+
+---Drops the record of a node that no longer has a supervisor to keep it current.
+---@param state State
+function witnesses.forget(state)
+	state:remember(STATE_KEY, nil)
+end
+
 ---Records the standings of the current voters.
 ---@param state State
 ---@param cluster Cluster
 ---@param standings Standings
-function witnesses.record(state, cluster, standings)
+---@param behind table<string, Id>?  see `differences`
+function witnesses.record(state, cluster, standings, behind)
 	local members, complete = {}, true
 	for _, voter in ipairs(clusters.voters(cluster)) do
 		members[voter.id], complete = standings[voter.id], complete and standings[voter.id] == "witness"
 	end
-	state:remember(STATE_KEY, { cluster_id = cluster.id, members = members })
+	state:remember(STATE_KEY, { cluster_id = cluster.id, members = members, behind = behind })
 	if complete then state:remember(COPIES_KEY, nil) end
 end
 

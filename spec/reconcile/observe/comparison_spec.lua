@@ -194,6 +194,34 @@ describe("comparison", function()
 		assert.is_true(comparison.may_be_copied(run, f))
 	end)
 
+	local function observe_without_a()
+		local f = build.seen(build.voters("bc", "abc"))
+		f.data_dir.member_id = build.id "b"
+		for name in ("bc"):gmatch "." do
+			build.with(f.probes["i-" .. name], { revision = members[name].revision, applied = 10, api = "/v3" })
+		end
+		comparison.revisions(run, conclude.preview(f))
+		return conclude.facts(f)
+	end
+
+	it("remembers a dispute in later runs while the intact member is down, until they agree", function()
+		run = new_run({}, {})
+		observe("ab", "b")
+		members.b.revision, members.c.revision = 4, 4
+		observe("abc", "b")
+		run = build.with(new_run({}, {}), { state = run.state })
+		assert.is_true(observe_without_a().cluster.disputed)
+		members.a.revision = 4
+		observe("abc", "b")
+		assert.is_nil(observe_without_a().cluster.disputed)
+	end)
+
+	it("begins no record while a voter is down", function()
+		run, members.b.revision, members.c.revision = new_run({}, {}), 4, 4
+		observe_without_a()
+		assert.equal("unknown unknown unknown", health(observe("abc", "b")))
+	end)
+
 	it("honours the possible copies of 0.7.0 until they agree, and ignores another cluster's record", function()
 		run.launch, members.a.hash = {}, 8
 		run.state:remember("possible_copies", { [consistency.pair(build.id "a", build.id "c")] = true })
