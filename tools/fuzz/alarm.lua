@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local bolt = dofile "spec/support/bolt.lua"
 local database_calls = dofile "spec/support/database_calls.lua"
+local fs = require "core.fs"
 
 local META = bolt.meta(0, 2, 1) .. bolt.meta(1, 2, 2)
 
@@ -10,6 +11,7 @@ return function(disarm, pages)
 	local path, before = os.tmpname(), META .. bolt.full(pages)
 	local file <close> = assert(io.open(path, "w+b"))
 	assert(file:setvbuf "no" and file:write(before))
+	function fs.stat() return { type = "file", size = #before } end -- datadir.h links no file system
 	database_calls.all(path)
 	require "restore.stored_alarms".corrupt(path)
 	local changed = disarm(path)
