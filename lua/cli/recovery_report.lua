@@ -56,7 +56,7 @@ If a majority still has its data, start those members instead: that loses nothin
 local COMPARE = [[
 Warning: any of %s may have acknowledged writes that the others lack, whatever their revisions.
 Compare the WALs first: run `recover` without --yes on each that still has its data.
-Recover on the node whose WAL ends with the highest term, then the highest index.
+Recover on the node whose WAL ends with the highest term, then the highest index, unless a database is newer.
 ]]
 
 local ORDERED = [[

@@ -57,8 +57,8 @@ void rule_remedy(const struct view *v, struct why *why)
 	    "%s restore the data, use `%s`. Under `supervise`, start the service on all nodes and "
 	    "run `%s --cluster --yes` on one. Otherwise stop the service on "
 	    "all nodes and run the first command on each. That loses every write after the "
-	    "backup, and stopped or unreachable nodes are not compared with it. To start empty "
-	    "instead, pass "
+	    "backup, and stopped or unreachable nodes are not compared with it: first run "
+	    "`diagnose` on each. To start empty instead, pass "
 	    "`--override previous-cluster`",
 	    v->backups.unknown ? "To" : "to", command, command);
 }

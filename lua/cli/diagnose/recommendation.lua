@@ -153,7 +153,7 @@ end
 local function compare_wals(f, result)
 	local text = ("choose the node: any of %s may have acknowledged writes that the others lack, whatever their "
 		.. "revisions. Compare the line `WAL` of this report on each that still has its data. Take the highest term, then "
-		.. "the highest last index"):format(result.undecided)
+		.. "the highest last index, unless that line says that a database is newer"):format(result.undecided)
 	if not (f.supervisor or {}).running then
 		return text .. ". Then stop the service on that node if it runs, and start it afterwards"
 	end

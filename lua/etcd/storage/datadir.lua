@@ -228,15 +228,22 @@ local function lost_database(place, names, index)
 	if cut then return ("%s, and so is the database %s"):format(cut, place.database) end
 	local lost = wal.needs_database(place.wal, names, place.snap) and not db.written(place.database)
 	return lost and ("the database %s is missing or empty, and the WAL lacks the keys that came from a restore, a "
-		.. "recovery or the leader's snapshot (see the runbook damaged-data.md)"):format(place.database) or nil
+		.. "recovery or the leader's snapshot"):format(place.database) or nil
 end
 
 -- Without this file, etcd before 3.7 takes its WAL for the whole history, and as the leader sends only that.
 local function lost_snapshot(place, names)
 	local base = wal.base(place.wal, names)
 	if not base or (wal.newest_snapshot(place.snap) or base) >= base then return false end
-	local version = db.cluster_version(place.database) -- a database that etcd rebuilt from this WAL has none
+	local version = db.cluster_version(place.database)
 	return not (version and etcd_version.at_least(version, "3.7.0"))
+end
+
+-- Such a database has the WAL's index, so a recovery would take it for complete. It has no cluster version.
+local function rebuilt_database(place, names, index)
+	local rebuilt = (index or 0) > 0 and not db.cluster_version(place.database) and lost_snapshot(place, names)
+	return rebuilt and ("etcd has rebuilt the database %s from a WAL that lacks the keys from a restore, a recovery or "
+		.. "the leader's snapshot"):format(place.database) or nil
 end
 
 -- Returns why a member whose database is usable must not start.
@@ -249,7 +256,8 @@ end
 
 local function look_at_log(place, dir, names, last)
 	local damage = idle(place)
-		and (wal.damage(place.wal, names, place.snap, dir.applied) or lost_database(place, names, dir.applied))
+		and (wal.damage(place.wal, names, place.snap, dir.applied) or lost_database(place, names, dir.applied)
+			or rebuilt_database(place, names, dir.applied))
 	if damage and idle(place) then return "damaged", damage end
 	local log, why, code = wal.read(place.wal, names)
 	if not log then return code and "unknown" or "damaged", why end

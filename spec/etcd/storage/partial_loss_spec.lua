@@ -61,10 +61,10 @@ describe("the data of a stopped etcd", function()
 		end)
 	end
 
-	it("is incomplete if etcd has already rebuilt the database of a restored member from its WAL", function()
+	it("is damaged if etcd has already rebuilt the database of a restored member from its WAL", function()
 		log:append(FIRST, vote(1, 1), snapshot(1, 1), entry(2, 2), commit(2))
 		write_database(2, false)
-		assert.is_string(datadir.read(place).incomplete)
+		assert.equal("damaged", datadir.read(place).state)
 	end)
 
 	it("is intact if etcd was killed before it had renamed the leader's database", function()
