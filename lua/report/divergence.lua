@@ -11,8 +11,8 @@ local WAY_OUT = "save a snapshot of each member, and check which has your recent
 
 local function hint(ahead, disputed)
 	if not ahead[1] then
-		return "a member that is down had a higher revision. Do not replace it, and copy its data directory before you "
-			.. "start it. Then "
+		return "an unreachable member had a higher revision. Copy its data directory before you start, reconnect or "
+			.. "replace it. If its data is lost, export a backup from before it failed, and replace it. Otherwise "
 	end
 	return #ahead < #disputed and ("the revision is highest on %s, so either the others have lost writes, or writes were "
 		.. "applied twice there; "):format(table.concat(ahead, ", ")) or ""

@@ -189,9 +189,19 @@ local function pairs_to_sample(run, f, probes)
 	return open
 end
 
+-- A stopped member that was behind is not kept from its repair if the others are a majority of witnesses.
+local function saved_differences(run, f)
+	local saved, own = witnesses.differences(run.state, f.cluster), f.data_dir.member_id
+	if not next(saved) or f.me.running then return saved end
+	if not run.overrides.survivors and comparison.may_be_copied(run, f) then return saved end
+	local kept = {}
+	for pair, id in pairs(saved) do kept[pair] = id ~= own and id or nil end
+	return kept
+end
+
 local function compare_revisions(run, f)
 	local memory, probes, series = state_of(run), voter_probes(f), {}
-	for pair, id in pairs(witnesses.differences(run.state, f.cluster)) do memory.behind[pair] = id end
+	for pair, id in pairs(saved_differences(run, f)) do memory.behind[pair] = id end
 	local open = pairs_to_sample(run, f, probes)
 	for i, probe in ipairs(probes) do series[i] = { probe = probe, applied = probe.applied } end
 	for _ = 1, REVISION_ROUNDS do

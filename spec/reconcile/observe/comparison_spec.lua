@@ -63,7 +63,7 @@ describe("comparison", function()
 	-- Returns the run of a command. That of a supervisor has a launch.
 	local function new_run(keep, launch)
 		local stored = {}
-		return { policy = { keep = keep, etcd = { tls = {} } }, memory = {}, launch = launch, place = {}, state = {
+		return { overrides = {}, policy = { keep = keep, etcd = { tls = {} } }, memory = {}, launch = launch, place = {}, state = {
 			remember = function(_, key, value) stored[key] = value and json.encode(value) end,
 			recall = function(_, key) return stored[key] and json.decode(stored[key]) end,
 		} }
@@ -194,9 +194,9 @@ describe("comparison", function()
 		assert.is_true(comparison.may_be_copied(run, f))
 	end)
 
-	local function observe_without_a()
+	local function observe_without_a(own)
 		local f = build.seen(build.voters("bc", "abc"))
-		f.data_dir.member_id = build.id "b"
+		f.data_dir.member_id = build.id(own or "b")
 		for name in ("bc"):gmatch "." do
 			build.with(f.probes["i-" .. name], { revision = members[name].revision, applied = 10, api = "/v3" })
 		end
@@ -214,6 +214,19 @@ describe("comparison", function()
 		members.a.revision = 4
 		observe("abc", "b")
 		assert.is_nil(observe_without_a().cluster.disputed)
+	end)
+
+	it("does not hold the difference of a stopped member that was behind against two witnesses", function()
+		local a, b, c = build.id "a", build.id "b", build.id "c"
+		local function disputed(lower, standing)
+			run = new_run {}
+			witnesses.record(run.state, observe().cluster, { [a] = "witness", [b] = "witness", [c] = standing },
+				{ [consistency.pair(a, b)] = lower })
+			return observe_without_a "a".cluster.disputed
+		end
+		assert.is_nil(disputed(a, "witness"))
+		assert.is_true(disputed(b, "witness"))
+		assert.is_true(disputed(a, nil))
 	end)
 
 	it("begins no record while a voter is down", function()
