@@ -44,7 +44,7 @@ return {
 			"registrars/rfc2136", "cloud/dns/manual", "cloud/dns/update", "cloud/aws/identity/files",
 			"cloud/rest/clouds_yaml", "config/load", "config/sandbox", "cli/commands/test", "cli/commands/cert",
 			"cli/commands/export", "docs/tasks", "backup/archive/archiver", "launch/redaction", "cli/input_files",
-			"tools/tools", "launch/sample_output",
+			"tools/tools", "launch/sample_output", "integration/incidents/incomplete_data",
 		},
 	},
 	{
