@@ -54,6 +54,7 @@ describe("commands", function()
 		["report.tls_files"] = { inspect = function() return { findings = {}, paths = {}, denied = {} } end },
 		["etcd.storage.state"] = { open = function(_, o)
 			local state = closing "state"
+			function state.remember() end
 			state.readonly = o and o.readonly
 			return note(state.readonly and "watch" or "lock", state)
 		end },
