@@ -16,6 +16,7 @@ local CHOOSE = "use `etcd-bootstrap backup --changes` and --to-index"
 ---@field index integer?  of the last mark at or before the time
 ---@field before ArchiveMark?  that mark, if it was read
 ---@field after ArchiveMark?  the next one whose time fits
+---@field times number[]?  of the marks that were read, up to that one
 ---@field skipped boolean?  those between them have wrong times
 ---@field uncertain number?  see clock.fit
 ---@field steps ClockStep[]  among the marks that were read
@@ -39,7 +40,7 @@ local function surround(marks, time, floor, now)
 	local fitted, uncertain = clock.fit(times, floor, now)
 	for i, mark in ipairs(marks) do
 		if fitted[i] and fitted[i] > time then
-			around.after = mark
+			around.after, around.times = mark, table.move(times, 1, i, 1, {})
 			break
 		end
 		around.skipped = not fitted[i]
@@ -113,9 +114,9 @@ local function contradicting_base(range, around, time)
 end
 
 -- Returns a later step back of a clock that may have been ahead at the first mark that is left out.
-local function later_step(steps, after, time)
-	for _, step in ipairs(after and steps or {}) do
-		if step.to > time and after.time / 1000 > step.ahead_since then return step end
+local function later_step(steps, around, time)
+	for _, step in ipairs(around.after and steps or {}) do
+		if step.to > time and clock.may_be_ahead(step, around.times) then return step end
 	end
 end
 
@@ -130,7 +131,7 @@ local function warning(point, around, time)
 		return ("the writes after index %d were archived by a node with a wrong clock, so all of them are left out; to "
 			.. "choose among them, %s"):format(point.target.index, CHOOSE)
 	end
-	local step = later_step(range.steps, after, time) or later_step(around.steps, after, time)
+	local step = later_step(range.steps, around, time) or later_step(around.steps, around, time)
 	if step then
 		return ("a clock went back to %s while the WAL archive was written, and may have been ahead until then, so writes "
 			.. "from before %s may be left out; to be sure, %s"):format(points.time(step.to), points.time(time), CHOOSE)

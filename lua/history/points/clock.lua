@@ -49,6 +49,7 @@ end
 
 ---@class ClockStep  A step back. The clock may have been ahead until then.
 ---@field to number  the time to which it went back
+---@field length number  in seconds, at least
 ---@field ahead_since number  the times after this one may be too late
 
 ---Returns the steps back. A leap forward looks like a pause between writes, so it may lie in the first pause that is
@@ -62,10 +63,24 @@ function clock.steps_back(times, first)
 		local length, pause = times[i - 1] - times[i] - clock.TOLERANCE, 2
 		if length > 0 then
 			while pause < i and times[pause] - times[pause - 1] < length do pause = pause + 1 end
-			table.insert(steps, { to = times[i], ahead_since = pause < i and math.min(times[pause - 1], times[i]) or times[i] })
+			local since = pause < i and math.min(times[pause - 1], times[i]) or times[i]
+			table.insert(steps, { to = times[i], length = length, ahead_since = since })
 		end
 	end
 	return steps
+end
+
+---Returns whether the clock may have been ahead at the last of these times. They can disprove what looked like a pause.
+---@param step ClockStep
+---@param times number[]  in the order of the Raft log
+---@return boolean
+function clock.may_be_ahead(step, times)
+	local previous = step.ahead_since
+	for _, time in ipairs(times) do
+		if time > step.to or time - previous >= step.length then return true end
+		previous = math.max(previous, time)
+	end
+	return false
 end
 
 return clock

@@ -171,8 +171,7 @@ describe("a restore to a time", function()
 				assert(upkeep.pack(store, store:series()))
 				assert(upkeep.delete_packed(store, store:series()))
 				assert.is_true(24 - #store:series().files >= 6, "seed " .. seed)
-				-- A pack hides where in it a leap began, so its earlier times may gain a warning.
-				assert.matches("^" .. expected:gsub("(%w)%f[ \0]", "%1!?") .. "$", ends(), "seed " .. seed)
+				assert.equal(expected, ends(), "seed " .. seed)
 			end
 		end)
 
