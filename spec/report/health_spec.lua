@@ -4,6 +4,7 @@ local build = require "spec.support.build"
 local clusters = require "facts.clusters"
 local health = require "report.health"
 local problems = require "report.problems"
+local tables = require "util.tables"
 
 -- verdicts: by node; alarms: those that a reports.
 local function facts(verdicts, alarms)
@@ -30,6 +31,13 @@ describe("the cluster's health", function()
 	it("names a member that is down, and the lost margin", function()
 		assert.same({ true, 2, "only 2 of 3 voters are healthy: c is unreachable. One more failure loses quorum" },
 			summary(facts { c = "refused" }))
+	end)
+
+	it("does not name a disputed member among those that are down", function()
+		local f = facts { c = "refused" }
+		f.probes["i-a"].disputed, f.probes["i-b"].disputed = true, true
+		assert.equal("only 0 of 3 voters are healthy: c is unreachable, and the data of 2 is disputed",
+			tables.find(problems.of { facts = f }, "cause", "member-down").detail)
 	end)
 
 	it("counts missing voters", function()

@@ -70,16 +70,21 @@ local function name_of(member)
 	return member.name ~= "" and member.name or plan.hex(member.id)
 end
 
+local function is_disputed(probe)
+	return probe.disputed and probe.verdict == "quorum"
+end
+
 local function describe_voters(state)
 	local down = {}
-	for i, status in ipairs(state.down) do
+	for i, status in ipairs(tables.filter(state.down, function(one) return not is_disputed(one.probe) end)) do
 		local name, why = name_of(status.member), status.health == "unknown" and status.probe.why or ""
 		down[i] = why ~= "" and ("%s cannot be probed (%s)"):format(name, why)
 			or status.member.started and ignores_clients(status) and name .. " responds only on its peer port"
 			or ("%s is %s"):format(name, status.health)
 	end
-	return ("only %d of %d voters %s healthy: %s%s"):format(state.healthy, state.voters,
-		state.healthy == 1 and "is" or "are", advice.names(down), margin(state))
+	local disputed = #down < #state.down and (", and the data of %d is disputed"):format(#state.down - #down) or ""
+	return ("only %d of %d voters %s healthy: %s%s%s"):format(state.healthy, state.voters,
+		state.healthy == 1 and "is" or "are", advice.names(down), disputed, margin(state))
 end
 
 -- Returns false for a voter that may still be starting, or whose instance is being replaced.

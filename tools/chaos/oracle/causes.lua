@@ -78,9 +78,7 @@ PRESENT["no-quorum"] = function(truth, me, problem)
 end
 
 PRESENT["member-down"] = function(truth, me, problem)
-	local disputed = lists.any(truth.nodes, function(node) return node.faults.diverged end)
-	local detail = disputed and problem.detail:gsub("%S+ is unknown", "") or problem.detail -- either side may be right
-	return holds_for_named(truth, detail, function(node) return evidence.impaired(me, node) end)
+	return holds_for_named(truth, problem.detail, function(node) return evidence.impaired(me, node) end)
 end
 
 PRESENT["member-unlisted"] = function(truth, me, problem)
