@@ -65,12 +65,13 @@ local function review(run)
 		or { cause = "operator", reason = "an operator requested a rebuild of the local data", stopped = running }
 	request.manual = true
 	local decision = repair.review(run, f, request)
-	if decision.action ~= "repair" then
+	local refusal = decision.action ~= "repair" and decision.reason or may_be_last_copy(run, f) and MAY_BE_COPIED
+	if refusal then
 		local dispute = divergence.dispute(f)
 		if dispute then log.warn(dispute) end
-		return log.error("cannot repair: " .. decision.reason)
+		if dispute or refusal == MAY_BE_COPIED then comparison.save_doubts(run, f) end
+		return log.error("cannot repair: " .. refusal)
 	end
-	if may_be_last_copy(run, f) then return log.error("cannot repair: " .. MAY_BE_COPIED) end
 	request = repair.needed(run, f) or request -- the hashes may have shown the cause
 	request.manual = true
 	return request, f

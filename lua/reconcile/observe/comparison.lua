@@ -361,17 +361,33 @@ function comparison.hashes_differ(run, cluster)
 	return of_members(recorded_hashes(run), cluster) ~= nil
 end
 
----Returns whether too few of the other voters are witnesses to outvote the local member, whose etcd is stopped.
----@param run Run
----@param f Facts  with a cluster
----@return boolean
-function comparison.may_be_copied(run, f)
+-- Returns those too that are behind the database of the stopped local member.
+local function doubted_by_disk(run, f)
 	local data, doubted = f.data_dir, doubted_members(run, f)
 	local revision = data.applied and database.revision(run.place.database)
 	for _, probe in ipairs(revision and voter_probes(f) or {}) do
 		if probe.applied >= data.applied and probe.revision < revision then doubted[probe.member_id] = true end
 	end
-	local standings = witnesses.recorded(run.state, f.cluster) or witnesses.presumed(run.state, f, doubted)
+	return doubted
+end
+
+---Begins a record if some members may lack writes. Once etcd is stopped here, their new writes would hide that.
+---@param run Run
+---@param f Facts  with a cluster
+function comparison.save_doubts(run, f)
+	local doubted = (f.me.running and doubted_members or doubted_by_disk)(run, f)
+	if not next(doubted) or witnesses.recorded(run.state, f.cluster) then return end
+	witnesses.record(run.state, f.cluster, witnesses.presumed(run.state, f, doubted))
+	run.state:save()
+end
+
+---Returns whether too few of the other voters are witnesses to outvote the local member, whose etcd is stopped.
+---@param run Run
+---@param f Facts  with a cluster
+---@return boolean
+function comparison.may_be_copied(run, f)
+	local data = f.data_dir
+	local standings = witnesses.recorded(run.state, f.cluster) or witnesses.presumed(run.state, f, doubted_by_disk(run, f))
 	local others = tables.filter(witnesses_in(f.cluster, standings), function(one) return one.id ~= data.member_id end)
 	return #others < clusters.majority(#clusters.voters(f.cluster))
 end

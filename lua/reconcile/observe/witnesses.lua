@@ -3,7 +3,7 @@
 -- Invariant: a copy is no second witness. A new member copies the leader's data, right or wrong, so it becomes one
 -- only once it has agreed with every other voter that is not outvoted. The rule is the same on every node.
 --
--- Only a supervisor begins a record, since nothing else would keep it current. Without one, every voter is presumed to
+-- A supervisor keeps a record. So does a refused repair, until the next `run`. Without one, every voter is presumed to
 -- be a witness, unless it may lack writes that another one has.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"

@@ -65,6 +65,7 @@ describe("comparison", function()
 		local stored = {}
 		return { overrides = {}, policy = { keep = keep, etcd = { tls = {} } }, memory = {}, launch = launch, place = {}, state = {
 			remember = function(_, key, value) stored[key] = value and json.encode(value) end,
+			save = function() return true end,
 			recall = function(_, key) return stored[key] and json.decode(stored[key]) end,
 		} }
 	end
@@ -191,6 +192,10 @@ describe("comparison", function()
 		f.probes["i-a"], f.data_dir.applied = nil, 10
 		assert.is_false(comparison.may_be_copied(run, f))
 		members.a.revision = 6
+		assert.is_true(comparison.may_be_copied(run, f))
+		f.me.running = nil
+		comparison.save_doubts(run, f)
+		for _, probe in pairs(f.probes) do probe.revision, probe.applied = 20, 25 end
 		assert.is_true(comparison.may_be_copied(run, f))
 	end)
 

@@ -158,6 +158,11 @@ function steps.spare(trial, intact)
 		end)
 	end
 	refuses_repair(trial, intact)
+	if trial.setup.mode ~= "run" then return end
+	trial.fleet:stop(intact)
+	await_writes(trial, 2 * SKIPPED) -- the others' revision passes that of its database
+	refuses_repair(trial, intact)
+	join(trial, intact)
 end
 
 -- The operator does what `diagnose` says.
