@@ -1289,10 +1289,11 @@ function Pipeline:close() end
 local wal = {}
 --- How far the segments of a log, oldest first, are sound: to that byte of that segment.  With `why`, a record there keeps every etcd from 3.4 to 3.7 from starting; what etcd repairs itself is no reason.
 --- Up to there it says: term and index of the last entry, the last commit that it knows of, its snapshots as "TERM-INDEX" (16 hexadecimal digits each) in their order, and whether there are metadata.
---- `base` is the index of the last committed snapshot that came from a restore or from the leader.
+--- `base` is the index of the last committed snapshot that came from a restore or from the leader, and `restored` that
+--- of the restore's.
 --- `v2` is the last entry with a request of etcd's second API, `v2_asked` the last one that does not tell of a member or of the version.
 ---@param paths string[]
----@return {segment: integer, offset: integer, why: string?, term: integer?, index: integer?, committed: integer?, base: integer?, v2: integer?, v2_asked: integer?, snapshots: string[], metadata: boolean}|nil, string?, Code?
+---@return {segment: integer, offset: integer, why: string?, term: integer?, index: integer?, committed: integer?, base: integer?, restored: integer?, v2: integer?, v2_asked: integer?, snapshots: string[], metadata: boolean}|nil, string?, Code?
 function wal.sound(paths) end
 --- Returns whether an etcd has locked a segment.
 ---@param path string

@@ -250,7 +250,7 @@ causes.TABLE = {
 		variants = { ["local"] = {} }, -- this node is one of those that are missing
 	},
 	["wal-doubtful"] = {
-		meaning = "The local WAL may be damaged, so a later start of etcd may fail.",
+		meaning = "The local WAL or its snapshot may be damaged, so a later start or join may fail.",
 		runbook = "runbooks/damaged-data.md", severity = "notice", commands_only = true,
 	},
 	["writes-discarded"] = {

@@ -30,8 +30,8 @@ struct told {
 	uint64_t v2, v2_asked; /* the last entries with a request of the second API */
 	uint64_t base;         /* the last committed snapshot that the entries cannot rebuild */
 	uint64_t next_base;    /* such a snapshot that is not committed yet */
+	uint64_t restored;     /* the index of the snapshot from a restore */
 	bool metadata, entry, state;
-	bool restored; /* only a restore records a vote in term 1, which has no election */
 };
 
 /* The number of that field in a message's first bytes, 0 where it has none there. */
@@ -110,7 +110,9 @@ static void note(lua_State *L, const struct record *r, struct told *t)
 	case STATE:
 		t->state = true;
 		t->committed = number_in(r, 3);
-		t->restored = t->restored || (number_in(r, 1) == 1 && number_in(r, 2) != 0);
+		/* Only a restore records a vote in term 1, which has no election. */
+		if (number_in(r, 1) == 1 && number_in(r, 2) != 0)
+			t->restored = t->committed;
 		break;
 	case SNAPSHOT:
 		if (is_imported(r, t))
@@ -198,6 +200,7 @@ static void push_found(
 	set_number(L, "index", t->index, t->entry);
 	set_number(L, "committed", t->committed, t->state);
 	set_number(L, "base", t->base, t->base > 0);
+	set_number(L, "restored", t->restored, t->restored > 0);
 	set_number(L, "v2", t->v2, t->v2 > 0);
 	set_number(L, "v2_asked", t->v2_asked, t->v2_asked > 0);
 	put_boolean(L, "metadata", t->metadata);

@@ -231,12 +231,14 @@ local function lost_database(place, names, index)
 		.. "recovery or the leader's snapshot"):format(place.database) or nil
 end
 
--- Without this file, etcd before 3.7 takes its WAL for the whole history, and as the leader sends only that.
+-- Without this file, etcd before 3.7 takes its WAL for the whole history.
+---@return "leader"|"restore"|nil  where the snapshot came from
 local function lost_snapshot(place, names)
-	local base = wal.base(place.wal, names)
-	if not base or (wal.newest_snapshot(place.snap) or base) >= base then return false end
+	local base, from_leader = wal.base(place.wal, names)
+	if not base or (wal.newest_snapshot(place.snap) or base) >= base then return nil end
 	local version = db.cluster_version(place.database)
-	return not (version and etcd_version.at_least(version, "3.7.0"))
+	if version and etcd_version.at_least(version, "3.7.0") then return nil end
+	return from_leader and "leader" or "restore"
 end
 
 -- Such a database has the WAL's index, so a recovery would take it for complete. It has no cluster version.
@@ -250,8 +252,8 @@ end
 local function incomplete(place, dir, names)
 	local missing = wal.missing_end(place.wal, names, dir.applied)
 	if missing then return missing .. ", so etcd would vote without writes that it has acknowledged" end
-	return (dir.applied or 0) > 0 and lost_snapshot(place, names) and ("a .snap file in %s is missing or empty, so etcd "
-		.. "would crash, or give new members only a part of the keys"):format(place.snap)
+	return (dir.applied or 0) > 0 and lost_snapshot(place, names) == "leader"
+		and ("a .snap file in %s is missing or empty, so etcd would crash"):format(place.snap)
 end
 
 local function look_at_log(place, dir, names, last)
@@ -353,13 +355,23 @@ local function look(place, dir, last)
 	return "empty", ""
 end
 
+-- Such a member has every key, but as the leader it would send its entries in place of a snapshot.
+local function unfit_to_lead(place, names)
+	return wal.newest_snapshot(place.snap) == 0 and db.cluster_version(place.database)
+		and lost_snapshot(place, names) == "restore"
+		and ("the .snap files in %s are missing or empty, so a member that joins under this one may lack the restored keys. "
+			.. 'Before any member joins or is repaired, restart this one once with ETCD_SNAPSHOT_COUNT = "1" in the policy key '
+			.. "`etcd.extra`, and then without it"):format(place.snap) or nil
+end
+
 -- What is wrong with an intact log, on which not every etcd would start, or not for ever -> message | nil
 function datadir.doubt(place)
 	local names = datadir.segments(place)
 	if not names or not names[1] then return nil end
 	local unbegun = wal.unbegun(place.wal, names)
 	if unbegun and wal.missing_end(place.wal, names, applied(place)) then return nil end -- no power failure did that
-	if unbegun or not idle(place) then return unbegun end
+	local doubt = unbegun or unfit_to_lead(place, names)
+	if doubt or not idle(place) then return doubt end
 	local known = applied(place)
 	local last = known and wal.ahead(place.wal, names, place.snap, known)
 	if not last or lost_database(place, names, known) then return nil end

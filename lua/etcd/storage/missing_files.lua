@@ -51,9 +51,10 @@ local function recorded_snapshot(place, segments)
 	return 0
 end
 
--- Returns whether the member was restored, or joined by the leader's snapshot. The first test spares reading the WAL.
+-- Returns whether the member joined by the leader's snapshot. The first test spares reading the WAL.
 local function began_with_snapshot(place, segments)
-	return tables.find(core.records(place.wal .. "/" .. segments[1]), "snapshot", true) and wal.base(place.wal, segments)
+	return tables.find(core.records(place.wal .. "/" .. segments[1]), "snapshot", true)
+		and select(2, wal.base(place.wal, segments))
 end
 
 local function missing_start(place, files, version)

@@ -283,8 +283,10 @@ end
 ---@param dir string
 ---@param names string[]
 ---@return integer?
+---@return boolean? from_leader  it has left a gap in the entries, unlike a restore's
 function wal.base(dir, names)
-	return (read_from(dir, names, 1) or {}).base
+	local sound = read_from(dir, names, 1) or {}
+	return sound.base, sound.base and sound.base ~= sound.restored
 end
 
 ---Returns whether an etcd is using the WAL. A deleted database shows no lock.

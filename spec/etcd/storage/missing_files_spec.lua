@@ -79,14 +79,14 @@ describe("missing_files", function()
 		end
 	end)
 
-	it("needs the database of a restored member, and before etcd 3.7 its snapshot file", function()
+	it("needs the database of a restored member, but not its snapshot file", function()
 		for _, path in pairs(paths) do assert(os.remove(path)) end
 		wal_log.create(place.wal):append(wal_log.entry(1, 1, "a", 1), wal_log.vote(1, 1), wal_log.snapshot(1, 1))
 		assert.matches("db does not exist", (find()))
 		assert(fs.write(paths.database, ""))
 		assert.matches("or is empty", (find()))
 		assert(fs.write(paths.database, "a database"))
-		assert.matches("no snapshot", (find "3.4.23"))
+		assert.is_nil(find "3.4.23")
 		assert.is_nil(find "3.7.0")
 	end)
 

@@ -51,13 +51,17 @@ describe("the data of a stopped etcd", function()
 			assert.same({ "member" }, { datadir.read(place).state, datadir.read(place).incomplete })
 		end)
 
-		it(("%s a snapshot file on etcd 3.6 after %s"):format(case[1] == "member" and "starts without" or "needs", case[2]), function()
+		local restored = case[2]:find "^a restore" ~= nil
+		local starts = restored or case[1] == "member"
+		it(("%s a snapshot file on etcd 3.6 after %s"):format(starts and "starts without" or "needs", case[2]), function()
 			log:append(table.unpack(case, 3))
 			write_database(9, "3.6.0")
 			local path = here:write(("data/member/snap/%016x-%016x.snap"):format(2, 9), wal_log.SNAPSHOT_FILE)
 			assert.is_nil(datadir.read(place).incomplete)
+			assert.is_nil(datadir.doubt(place))
 			assert(fs.write(path, ""))
-			assert.equal(case[1] == "member", not datadir.read(place).incomplete)
+			assert.equal(starts, not datadir.read(place).incomplete)
+			assert.equal(restored, datadir.doubt(place) ~= nil)
 		end)
 	end
 

@@ -57,3 +57,29 @@ describe("a recovered member without its database", function()
 		w:must_get("a", "later", "only in the WAL")
 	end)
 end)
+
+describe("a recovered member without its .snap files", function()
+	world.it("starts with every key, and gives them to a new member after the warning's advice #invariant", function(w)
+		w:founded "a"
+		w:must_put("a", "key", "value")
+		w:stop "a"
+		history.command(w, "a", 0, "recover", "--yes")
+		w:boot "a"
+		w:must_get("a", "key", "value")
+		w:stop "a"
+		local place = datadir.at(w:machine "a".data)
+		world.succeed("sh", "-c", 'rm "$0"/*.snap', place.snap)
+		w:boot "a":says "may lack the restored keys"
+		w:must_get("a", "key", "value")
+		w:stop "a"
+		w:boot("a", { etcd = { extra = '{ ETCD_SNAPSHOT_COUNT = "1" }' } })
+		world.wait(function() return not datadir.doubt(place) end, 30, "etcd has saved a snapshot")
+		w:stop "a"
+		w:list { "a", "b" }
+		w:boot "a"
+		w:boot "b":says "starting etcd"
+		assert.equal(0, w:beside("b", "finish"):exit())
+		w:converge "a b"
+		w:must_get("b", "key", "value")
+	end)
+end)

@@ -10,11 +10,13 @@ local generator = {}
 
 local VERSIONS = { "3.4", "3.5", "3.6", "3.7" }
 
--- Consecutive seeds take these in turn. With "lagging", b lacks the last writes and c is lost.
+-- Consecutive seeds take these in turn. With "lagging", b lacks the last writes and c is lost. After a recovery,
+-- b and c have joined by the leader's snapshot.
 local LOSSES = {
 	{ "segment of a, lagging" }, { "snap of a b c" }, { "segment of a" }, { "snap of a, running", how = "delete" },
 	{ "segment of a", size = 1 }, { "snap of b" }, { "segment of a, running" }, { "segment of a b c" },
-	{ "database of a" }, { "snapshots of a, running" }, { "snapshots of a b c" },
+	{ "database of a" }, { "snapshots of b, running", origin = "recovered" },
+	{ "snapshots of b c", origin = "recovered" },
 }
 
 local function pick(...)
@@ -29,7 +31,7 @@ function generator.setup(seed)
 	return {
 		version = VERSIONS[(seed - 1) % versions + 1], command = command, size = loss.size or 3,
 		repair = command == "supervise" and pick(false, true),
-		origin = pick("restored", loss[1]:find "segment" and "bootstrapped" or "recovered"),
+		origin = loss.origin or pick("restored", loss[1]:find "segment" and "bootstrapped" or "recovered"),
 		step = ("%s %s"):format(loss.how or pick("delete", "empty"), loss[1]),
 	}
 end
