@@ -49,6 +49,7 @@ May be lost: writes that the other members acknowledged without this node.
 
 local UNREACHABLE = [[
 Not compared: %s. Nodes that did not respond may have newer data.
+First run `diagnose` on each that is up: its data may be the newest even if its etcd cannot start.
 Make sure that they are down, not cut off by the network.
 If a majority still has its data, start those members instead: that loses nothing.
 ]]

@@ -22,6 +22,8 @@ local restore = require "restore.restore"
 local rollback = require "history.points.rollback"
 local scope = require "restore.order.scope"
 local stored_login = require "restore.stored_login"
+local survivors = require "restore.recovery.survivors"
+local tables = require "util.tables"
 local takeover = require "operations.takeover"
 
 local checks = {}
@@ -294,6 +296,22 @@ local function warn_of_wal(job, f)
 		.. 'keep them, follow "No member has a database" in docs/runbooks/damaged-data.md')
 end
 
+-- A member whose data is incomplete is kept from starting, so to the other nodes it looks like a lost one.
+local function warn_of_stopped_nodes(job, f)
+	if job.advisory or job.options.drill or not wants_newest(job) then return end
+	local names = {}
+	for key, probe in pairs(f.probes) do
+		local node = job.scope and tables.find(job.scope.nodes, "peer_url", probe.peer_url)
+		local compared = probe.peer_url == f.me.peer_urls[1] or clusters.is_etcd(probe) or node and node.response
+		if not compared and survivors.may_have_data(f, probe) then table.insert(names, probe.name or key) end
+	end
+	if not names[1] then return end
+	table.sort(names)
+	warn(job, ("not compared with the backup: %s. A node may have newer writes even if its etcd cannot start. Run "
+		.. "`etcd-bootstrap diagnose` on each that is up, and go on only if none has newer data to recover")
+		:format(table.concat(names, ", ")))
+end
+
 -- Joining afterwards ---------------------------------------------------------------------------
 
 -- Only a cluster with quorum has something to lose. In an emergency, no single node may veto the restore.
@@ -338,12 +356,13 @@ end
 
 local FORMS = {
 	node = { -- the way out when all else refuses, so it must gain no refusal
-		observed = { etcd_stopped, no_quorum, node_usable, members_known, warn_of_wal },
+		observed = { etcd_stopped, no_quorum, node_usable, members_known, warn_of_wal, warn_of_stopped_nodes },
 		chosen = { no_newer_writes, aside_allowed, versions_fit },
 		staged = { versions_fit, no_other_cluster, login_works, warn_of_newer_writes },
 	},
 	cluster = {
-		observed = { drill_on_spare_nodes, point_named, not_paused, node_usable, one_old_cluster, warn_of_wal },
+		observed = { drill_on_spare_nodes, point_named, not_paused, node_usable, one_old_cluster, warn_of_wal,
+			warn_of_stopped_nodes },
 		chosen = { time_settled, no_newer_writes, order_possible, versions_fit, supervisors_respond, nodes_can_join },
 		staged = { versions_fit, no_newer_writes, login_works },
 		stopped = { no_newer_writes, nodes_can_join },

@@ -104,6 +104,7 @@ local function drained() job.choice.point = { late_until = f.now, tip = { revisi
 local function newer_backup() job.choice.from.metadata, f.me.etcd_version = { version = "3.7.0" }, "3.6.1" end
 local function exec() job.run.policy.exec = { "etcd" } end
 local function large_database() b.mine, host.size = true, 501 end
+local function down() f.probes["i-b"] = build.probe("b", "refused") end
 local function rejected() f.probes["i-b"] = build.probe("b", "unknown", { healthy = true, why = "denied" }) end
 
 local newer, ahead = stopped { revision = REVISION + 1 }, stopped { committed = 61 }
@@ -140,6 +141,7 @@ local HAZARDS = {
 		"node chosen, cluster chosen, cluster staged, cluster stopped", running(build.CLUSTER, REVISION + 1) },
 	{ "newer writes on a stopped node", refused "node b has newer data.*101, against 100.*name the backup.*nightly",
 		"cluster chosen, cluster staged, cluster stopped", newer },
+	{ "a node whose etcd is down", "^warn: not compared.*diagnose", "node observed, cluster observed", down },
 	{ "a survivor that is ahead", refused "node b is further ahead", "recovery observed, recovery stopped", ahead },
 	{ "old data", refused "holds data%. .*%-%-aside", "node chosen", damaged(REVISION) },
 	{ "newer writes in damaged data", refused "pass nightly in place", "node chosen", damaged(REVISION + 1) },
@@ -214,6 +216,8 @@ local LIMITS = {
 		{ "refuses `latest` after its order stopped a serving cluster", refused "was stopped with", ordered("1", true) },
 		{ "accepts `latest` after another node's order", PASSES, ordered("2", true) },
 		{ "accepts `latest` after its order for a cluster without quorum", PASSES, ordered "1" },
+		{ "does not warn of a node that has reported its revision", PASSES, down, stopped {} },
+		{ "does not warn of a stopped node for a named backup", PASSES, down, named },
 		{ "lets a drill replace a drill", PASSES, option "drill", drill_cluster },
 		{ "refuses a drill without a supervisor", "spare nodes", option "drill", drill_cluster, unsupervised },
 	},

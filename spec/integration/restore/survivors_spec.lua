@@ -26,6 +26,7 @@ describe("recover", function()
 		local name = back_up(w, "a", "saved")
 		history.kill(w, "a b")
 		assert.matches("Not compared: [^.]*a[^.]*%. They may have newer data than the backup", command(w, "c", 4, "recover"))
+		assert.matches("First run `diagnose` on each that is up", command(w, "c", 4, "recover"))
 		w:list { { "a", state = "dead" }, { "b", state = "dead" }, "c", desired = 1 }
 		for _, flags in ipairs { {}, { "--yes" } } do
 			local refusal = command(w, "c", 4, "recover", table.unpack(flags))
