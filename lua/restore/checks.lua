@@ -307,8 +307,8 @@ local function warn_of_stopped_nodes(job, f)
 	end
 	if not names[1] then return end
 	table.sort(names)
-	warn(job, ("not compared with the backup: %s. A node may have newer writes even if its etcd cannot start. Run "
-		.. "`etcd-bootstrap diagnose` on each that is up, and go on only if none has newer data to recover")
+	warn(job, ("not compared with the backup: %s. A node may have newer writes even if its etcd cannot start. Before the "
+		.. "new cluster starts, run `etcd-bootstrap diagnose` on each that still has its old data")
 		:format(table.concat(names, ", ")))
 end
 
