@@ -137,7 +137,9 @@ local function judge(run, f)
 		if verdict == "outvoted" then standings[id] = "outvoted" end
 	end
 	if recorded or may_begin_record(run, f) and not next(memory.undecided) then
-		witnesses.record(run.state, f.cluster, standings, of_members(memory.behind, f.cluster))
+		local doubted = not run.launch and witnesses.doubts(run.state, f.cluster) or nil
+		for id in pairs(doubted and doubted_members(run, f) or {}) do doubted[id] = true end
+		witnesses.record(run.state, f.cluster, standings, of_members(memory.behind, f.cluster), doubted)
 	end
 	return verdicts
 end
@@ -377,7 +379,7 @@ end
 function comparison.save_doubts(run, f)
 	local doubted = (f.me.running and doubted_members or doubted_by_disk)(run, f)
 	if not next(doubted) or witnesses.recorded(run.state, f.cluster) then return end
-	witnesses.record(run.state, f.cluster, witnesses.presumed(run.state, f, doubted))
+	witnesses.record(run.state, f.cluster, witnesses.presumed(run.state, f, doubted), nil, doubted)
 	run.state:save()
 end
 

@@ -3,8 +3,8 @@
 -- Invariant: a copy is no second witness. A new member copies the leader's data, right or wrong, so it becomes one
 -- only once it has agreed with every other voter that is not outvoted. The rule is the same on every node.
 --
--- A supervisor keeps a record. So does a refused repair, until the next `run`. Without one, every voter is presumed to
--- be a witness, unless it may lack writes that another one has.
+-- A supervisor keeps a record. So does a refused repair, until the next `run` or until one side of its dispute has been
+-- replaced. Without one, every voter is presumed to be a witness, unless it may lack writes that another one has.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local consistency = require "facts.consistency"
@@ -18,10 +18,17 @@ local COPIES_KEY = "possible_copies" -- of 0.7.0: the local member's differences
 
 ---@alias Standings table<Id, "witness"|"outvoted">  a voter without an entry may be a copy
 
----@return {members: Standings?, behind: table<string, Id>?, joined: boolean?}
+local function has_member(cluster, ids)
+	return type(ids) == "table" and tables.any(cluster.members, function(member) return ids[member.id] ~= nil end)
+end
+
+---@return {members: Standings?, behind: table<string, Id>?, joined: boolean?, doubted: table<Id, true>?}
 local function record_of(state, cluster)
 	local record = state:recall(STATE_KEY)
-	return type(record) == "table" and record.cluster_id == cluster.id and record or {}
+	if type(record) ~= "table" or record.cluster_id ~= cluster.id then return {} end
+	local settled = record.doubted and (not has_member(cluster, record.doubted)
+		or type(record.members) == "table" and next(record.members) and not has_member(cluster, record.members))
+	return settled and {} or record
 end
 
 ---@param state State
@@ -41,6 +48,14 @@ function witnesses.differences(state, cluster)
 	return type(behind) == "table" and behind or {}
 end
 
+---Returns the members that a refused repair doubted, or nil if the record is not that of a refusal.
+---@param state State
+---@param cluster Cluster
+---@return table<Id, true>?
+function witnesses.doubts(state, cluster)
+	return record_of(state, cluster).doubted
+end
+
 ---Drops the record of a node that no longer has a supervisor to keep it current.
 ---@param state State
 function witnesses.forget(state)
@@ -52,12 +67,13 @@ end
 ---@param cluster Cluster
 ---@param standings Standings
 ---@param behind table<string, Id>?  see `differences`
-function witnesses.record(state, cluster, standings, behind)
+---@param doubted table<Id, true>?  see `doubts`
+function witnesses.record(state, cluster, standings, behind, doubted)
 	local members, complete = {}, true
 	for _, voter in ipairs(clusters.voters(cluster)) do
 		members[voter.id], complete = standings[voter.id], complete and standings[voter.id] == "witness"
 	end
-	state:remember(STATE_KEY, { cluster_id = cluster.id, members = members, behind = behind })
+	state:remember(STATE_KEY, { cluster_id = cluster.id, members = members, behind = behind, doubted = doubted })
 	if complete then state:remember(COPIES_KEY, nil) end
 end
 

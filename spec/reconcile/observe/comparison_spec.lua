@@ -199,6 +199,21 @@ describe("comparison", function()
 		assert.is_true(comparison.may_be_copied(run, f))
 	end)
 
+	it("keeps the doubts of a refused repair only until one side has been replaced", function()
+		members.a.revision = 6
+		comparison.save_doubts(run, observe())
+		observe()
+		local function refused(names)
+			local f = build.seen(build.voters(names, names))
+			f.data_dir.member_id = build.id(names:sub(1, 1))
+			return comparison.may_be_copied(run, conclude.facts(f))
+		end
+		assert.same({ true, true, false, false }, { refused "abc", refused "abd", refused "ade", refused "bcd" })
+		run.launch = {} -- a supervisor keeps the record current
+		observe()
+		assert.is_true(refused "ade")
+	end)
+
 	local function observe_without_a(own)
 		local f = build.seen(build.voters("bc", "abc"))
 		f.data_dir.member_id = build.id(own or "b")
