@@ -97,6 +97,7 @@ function archive_history:upload()
 		if not write.late then self.marked = { time = time, revision = write.revision } end
 		if not write.late or write == last then
 			local unsure = (write.late or write.resumed or self.backlog[i - 1] and self.backlog[i - 1].late) and time > since + 3
+			write.unwatched_since = unsure and since or nil
 			table.insert(marks, { index = write.index + 1, time = time * 1000, revision = not write.late and write.revision or nil,
 				since = unsure and since * 1000 or nil })
 		end

@@ -61,7 +61,8 @@ local function check_time(world, history, backup, time)
 				"time %d has the later write %d of %d", time, write.index, write.time)
 			require_that(restored or write.time > time - 3 or warning, "time %d silently lacks the write %d of %d", time,
 				write.index, write.time)
-			unsure = unsure or write.late
+			-- A new coordinator cannot tell that nobody wrote during the outage before it.
+			unsure = unsure or write.late or write.unwatched_since and write.unwatched_since < time and time < write.time
 		end
 	end
 	require_that(unsure or not warning, "time %d has a needless warning: %s", time, warning)
