@@ -287,6 +287,18 @@ local function in_other_timeline(history, backup, target)
 		range.bases[#range.bases].name)
 end
 
+-- A clock that was ahead at the end of a cluster goes back only in a successor.
+local function add_later_doubts(history, range)
+	for _, later in ipairs(ranges.list(history)) do
+		local went_back = later.bases[1].at < math.min(later.dates.floor, range.to.time)
+			and (later.uncertain or math.huge) < (range.uncertain or range.to.time)
+		if went_back and history.clusters[later.cluster_id].replaces[range.cluster_id] then
+			range.uncertain = later.uncertain
+			table.move(later.steps, 1, #later.steps, #range.steps + 1, range.steps)
+		end
+	end
+end
+
 ---Finds an earlier point in a backup's timeline. A time or a revision from before that timeline is looked for in its
 ---ancestors, so that a restore can be repeated with another target, and then in the other timelines that it has
 ---replaced. Indexes start anew in each timeline.
@@ -307,6 +319,7 @@ function points.find(store, history, backup, target)
 	end
 	local range = range_with(list, target, newer)
 		or not target.index and range_with(replaced_ranges(history, backup.cluster_id), target, newer)
+	if range and target.time then add_later_doubts(history, range) end
 	if range then return point_in(range, target, newer) end
 	local before, after = neighbours(list, target)
 	local expired = after and has_expired(list, after)
