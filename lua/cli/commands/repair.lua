@@ -65,12 +65,12 @@ local function review(run)
 		or { cause = "operator", reason = "an operator requested a rebuild of the local data", stopped = running }
 	request.manual = true
 	local decision = repair.review(run, f, request)
-	local refusal = decision.action ~= "repair" and decision.reason or may_be_last_copy(run, f) and MAY_BE_COPIED
-	if refusal then
+	local last_copy = decision.action == "repair" and may_be_last_copy(run, f)
+	if last_copy or decision.action ~= "repair" then
 		local dispute = divergence.dispute(f)
 		if dispute then log.warn(dispute) end
-		if dispute or refusal == MAY_BE_COPIED then comparison.save_doubts(run, f) end
-		return log.error("cannot repair: " .. refusal)
+		if dispute or last_copy then comparison.save_doubts(run, f) end
+		return log.error("cannot repair: " .. (last_copy and MAY_BE_COPIED or decision.reason))
 	end
 	request = repair.needed(run, f) or request -- the hashes may have shown the cause
 	request.manual = true
