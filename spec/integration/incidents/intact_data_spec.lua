@@ -49,7 +49,7 @@ local function kill(w, name, seconds)
 	w:machine(name).run:exit()
 	local place = place_of(w, name)
 	local data, last_entry = datadir.read(place), assert(core.sound(damage.files(place.wal, "wal"))).index or 0
-	assert.same({ "member", "" }, { data.state, data.shortened or data.why })
+	assert.same({ "member", "" }, { data.state, data.incomplete or data.why })
 	for sign, shown in pairs { kills = true, ["database beyond the last entry"] = data.applied > last_entry,
 		["full last segment"] = is_full(last_segment(place)), ["snapshot pending"] = receives_snapshot(place),
 		["blank database"] = data.applied == 0 } do
