@@ -118,10 +118,15 @@
 ---@field passed_over integer? a database has applied up to this entry already, and this etcd's log, which was cut short, is not there yet: new writes are silently ignored
 ---@field alarms Alarm[]?     alarms of the cluster that this node knows of; nil without one, and where it does not tell
 ---@field responder string?    with verdict "unknown": the name in a roll call response, which is not `name`
+---@field incomplete IncompleteData?  that the node's supervisor reports instead of starting etcd
 ---@field answer Answer?       with verdict "waiting"
 ---@field sent number          clock of the first question
 ---@field at number            clock of the last answer
 ---@field learnt boolean?      true when the address came out of another's answer
+
+---@class IncompleteData
+---@field cluster_id Id
+---@field revision integer  of its database
 
 ---@class Alarm                that etcd has raised, until somebody clears it
 ---@field alarm string         "NOSPACE" "CORRUPT", or a newer one

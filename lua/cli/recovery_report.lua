@@ -24,7 +24,7 @@ local function nodes(f)
 		if probe.peer_url ~= f.me.peer_urls[1] then
 			table.insert(rows, row(probe.name or key, probe.progress or {}, plan.describe(probe)))
 			local no_data = probe.verdict == "waiting" or (probe.progress or {}).blank
-			if not probe.cluster_id and not no_data then table.insert(unreachable, probe.name or key) end
+			if not (probe.cluster_id or probe.incomplete or no_data) then table.insert(unreachable, probe.name or key) end
 		end
 	end
 	table.sort(rows, function(a, b) return a[1] < b[1] end)

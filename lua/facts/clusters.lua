@@ -490,4 +490,23 @@ function facts.has_begun(f, probe)
 	return mine and not mine.started or probe.members ~= nil and #probe.members == 0
 end
 
+---Returns the cluster whose data a node is known to have, even if its etcd cannot start.
+---@param probe Probe
+---@return Id?
+function facts.of_data(probe)
+	return (probe.incomplete or probe).cluster_id
+end
+
+---Returns the incomplete data with the highest revision that a node reports. Every restore raises the revision.
+---@param f Facts
+---@return IncompleteData?
+function facts.newest_incomplete(f)
+	local newest
+	for _, probe in pairs(f.probes) do
+		local data = probe.incomplete
+		if data and data.revision > (newest and newest.revision or 0) then newest = data end
+	end
+	return newest
+end
+
 return facts

@@ -92,6 +92,7 @@ end
 local function silence(f, founder)
 	local probe = facts.probe_at(f, founder.peer_urls[1])
 	if not probe then return "not probed yet" end
+	if probe.incomplete then return probe.why end
 	if probe.verdict == "refused" then return "connection refused; etcd-bootstrap must be running on that node" end
 	if probe.verdict == "waiting" then return "the peer has not yet confirmed that it sees the same instances" end
 	if facts.is_etcd(probe) then return "the peer already runs etcd; to see its cluster, run etcd-bootstrap status" end
@@ -167,7 +168,7 @@ function rollcall.refused_since(known, f, now)
 	local all = f.founding ~= nil and facts.settled(f.inventory)
 	for _, founder in ipairs(all and f.founding.list or {}) do
 		local probe = facts.probe_at(f, founder.peer_urls[1])
-		local silent = probe and (probe.verdict == "refused" or facts.has_begun(f, probe))
+		local silent = probe and not probe.incomplete and (probe.verdict == "refused" or facts.has_begun(f, probe))
 		if founder.name ~= f.me.name and not silent then all = false end
 	end
 	local same = f.founding and known.refused_list == f.founding.cluster_id

@@ -101,7 +101,7 @@ local function silence(f, probe)
 	end
 	if probe.verdict == "waiting" then return "etcd-bootstrap has not started etcd yet; see the service's log "
 		.. "for the reason" end
-	return probe.verdict == "refused" and "connection refused at " .. probe.peer_url or probe.why
+	return probe.verdict == "refused" and not probe.incomplete and "connection refused at " .. probe.peer_url or probe.why
 end
 
 -- A voter that calls itself healthy, which etcd does after a read that a quorum has agreed to, and whose

@@ -17,7 +17,7 @@ local tables = require "util.tables"
 ---| "unreachable"
 ---| "starting"  something runs there, but does not serve as its member
 ---| "damaged"  known only of this node
----| "incomplete"  its data can be recovered, but not started; known only of this node
+---| "incomplete"  its data can be recovered, but not started
 ---| "moved"  its etcd runs, but not at the registered peer URL
 
 local advice = {}
@@ -63,6 +63,7 @@ end
 ---@return NodeState
 function advice.state_of_probe(probe)
 	if not probe then return "unreachable" end
+	if probe.incomplete then return "incomplete" end
 	if probe.verdict == "refused" then return "stopped" end
 	if probe.verdict == "waiting" then return "empty" end
 	if probe.code == "dns" then return "unresolved" end

@@ -296,13 +296,13 @@ local function warn_of_wal(job, f)
 		.. 'keep them, follow "No member has a database" in docs/runbooks/damaged-data.md')
 end
 
--- A member whose data is incomplete is kept from starting, so to the other nodes it looks like a lost one.
+-- Without a supervisor, a member whose data is incomplete looks like a lost one. --aside waives the comparison.
 local function warn_of_stopped_nodes(job, f)
-	if job.advisory or job.options.drill or not wants_newest(job) then return end
+	if job.advisory or job.options.drill or job.options.aside or not wants_newest(job) then return end
 	local names = {}
 	for key, probe in pairs(f.probes) do
 		local node = job.scope and tables.find(job.scope.nodes, "peer_url", probe.peer_url)
-		local compared = probe.peer_url == f.me.peer_urls[1] or clusters.is_etcd(probe) or node and node.response
+		local compared = probe.peer_url == f.me.peer_urls[1] or clusters.of_data(probe) or node and node.response
 		if not compared and survivors.may_have_data(f, probe) then table.insert(names, probe.name or key) end
 	end
 	if not names[1] then return end

@@ -73,7 +73,7 @@ end
 local function revisions(f)
 	local by_name = {}
 	for key, probe in pairs(f.probes) do
-		if probe.cluster_id == f.data_dir.cluster_id then by_name[probe.name or key] = probe.progress.revision end
+		if clusters.of_data(probe) == f.data_dir.cluster_id then by_name[probe.name or key] = probe.progress.revision end
 	end
 	return by_name
 end

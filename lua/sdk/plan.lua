@@ -217,6 +217,7 @@ local VERDICTS <const> = {
 ---@param probe Probe?
 ---@return string
 function plan.describe(probe)
+	if probe and probe.incomplete then return probe.why end
 	return probe and (VERDICTS[probe.verdict] or probe.why) or "not probed yet"
 end
 

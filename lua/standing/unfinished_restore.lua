@@ -69,7 +69,7 @@ end
 
 local function all_refuse(f, except)
 	return not tables.any(f.probes, function(probe)
-		return probe.verdict ~= "refused" and not (except and probe.cluster_id == except)
+		return (probe.verdict ~= "refused" or probe.incomplete) and not (except and probe.cluster_id == except)
 	end)
 end
 

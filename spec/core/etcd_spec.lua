@@ -415,6 +415,21 @@ describe("etcd.probe", function()
 		listener.forget(place)
 	end)
 
+	it("takes a valid report of incomplete data for a stopped etcd, and never for an empty node", function()
+		local address, place = "127.44.8.3", listener.directory()
+		for fields, expected in pairs {
+			['"cluster_id":"cdf818194e3a8c32","revision":7'] = { "refused", { cluster_id = CLUSTER, revision = 7 } },
+			['"cluster_id":"cdf818194e3a8c32","revision":-7'] = { "unknown" }, ['"revision":7'] = { "unknown" },
+		} do
+			local served = { ["/bootstrap"] = page(('{"data":"incomplete",%s}'):format(fields)) }
+			local stop = listener.open(place, { { address = address, port = 2380, kind = "pages", pages = served } })
+			local got = probe({ targets = { target(address) } })[1]
+			stop()
+			assert.same(expected, { got.verdict, got.incomplete, got.answer })
+		end
+		listener.forget(place)
+	end)
+
 	it("asks a brief target at its client port alone, and a healthy one for its list alone", function()
 		local address, place = "127.44.8.2", listener.directory()
 		local served = pages { address = address }

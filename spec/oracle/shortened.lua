@@ -1,4 +1,4 @@
--- Enumerates the two survivors of a cluster of three, of which this node may have lost the end of its WAL.
+-- Enumerates the two survivors of a cluster of three, of which either may have lost the end of its WAL.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
 local gate = require "core.gate"
@@ -26,6 +26,16 @@ local function harm(logged, applied, peer)
 	return not recovers and applied >= peer and "the best data is refused"
 end
 
+-- The peer is the one that cannot start, and its supervisor reports the revision.
+local function harm_to_peer(applied, peer)
+	local f = facts(applied, applied, peer)
+	f.recovery.ceiling = applied
+	f.probes["i-b"] = build.probe("b", "refused",
+		{ incomplete = { cluster_id = build.CLUSTER, revision = peer }, progress = { revision = peer } })
+	if gate.check(f, { action = "recover" }) then return applied < peer and "a recovery loses a write" end
+	return applied >= peer and "the best data is refused"
+end
+
 ---Returns the harms that the gate permits or causes.
 ---@return table<string, true>
 function shortened.search()
@@ -33,7 +43,7 @@ function shortened.search()
 	for applied = 1, LAST do
 		for logged = 1, applied do
 			for peer = 1, LAST do
-				local found = harm(logged, applied, peer)
+				local found = harm(logged, applied, peer) or harm_to_peer(applied, peer)
 				if found then harms[found] = true end
 			end
 		end

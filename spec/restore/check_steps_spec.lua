@@ -217,6 +217,7 @@ local LIMITS = {
 		{ "accepts `latest` after another node's order", PASSES, ordered("2", true) },
 		{ "accepts `latest` after its order for a cluster without quorum", PASSES, ordered "1" },
 		{ "does not warn of a node that has reported its revision", PASSES, down, stopped {} },
+		{ "does not warn of a stopped node with --aside", PASSES, down, option "aside" },
 		{ "does not warn of a stopped node for a named backup", PASSES, down, named },
 		{ "lets a drill replace a drill", PASSES, option "drill", drill_cluster },
 		{ "refuses a drill without a supervisor", "spare nodes", option "drill", drill_cluster, unsupervised },

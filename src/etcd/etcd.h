@@ -47,6 +47,8 @@ bool etcd_read_self(
     lua_State *L, const char *body, size_t length, char id[ETCD_ID], char *why, size_t n);
 /* Push Answer. */
 bool etcd_read_answer(lua_State *L, const char *body, size_t length, char *why, size_t n);
+/* Pushes IncompleteData, or returns false if the body is something else. */
+bool etcd_read_incomplete(lua_State *L, const char *body, size_t length);
 /* The message of an error body, else its first words, printable. */
 void etcd_read_error(lua_State *L, const char *body, size_t length, char *message, size_t n);
 

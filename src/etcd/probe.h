@@ -59,8 +59,9 @@ struct target {
 	bool brief; /* only its health and its list are asked for, at the client port */
 	/* what was seen */
 	bool peer_listed, listed, healthy, learner, decided, undecided, waiting, downgrading, login;
-	bool misnamed;  /* the roll call responded with another name */
-	bool excusable; /* health false gave no reason, or an alarm */
+	bool misnamed;   /* the roll call responded with another name */
+	bool incomplete; /* a supervisor responded that its data cannot start */
+	bool excusable;  /* health false gave no reason, or an alarm */
 	char peer_cluster[ETCD_ID], peer_member[ETCD_ID];
 	struct etcd_status status;             /* of the client port */
 	char version[32], cluster_version[32]; /* of the peer port */

@@ -318,6 +318,18 @@ static void read_downgrade(lua_State *L, struct line *l)
 	etcd_hang_up(l, FINE);
 }
 
+/* A supervisor that reports incomplete data has no etcd, so its port counts as closed. */
+static void note_incomplete(lua_State *L, struct line *l)
+{
+	lua_rawgeti(L, RESULTS, l->target->index);
+	lua_insert(L, -2);
+	lua_setfield(L, -2, "incomplete");
+	lua_pop(L, 1);
+	etcd_give_up(l, "refused", "etcd is not started, because its data is incomplete");
+	l->outcome = REFUSED;
+	l->target->incomplete = true;
+}
+
 static void read_bootstrap(lua_State *L, struct line *l)
 {
 	struct target *t = l->target;
@@ -326,6 +338,10 @@ static void read_bootstrap(lua_State *L, struct line *l)
 
 	if (l->transfer.status != 200) {
 		explain_status(L, l);
+		return;
+	}
+	if (etcd_read_incomplete(L, body->s, body->n)) {
+		note_incomplete(L, l);
 		return;
 	}
 	if (!etcd_read_answer(L, body->s, body->n, why, sizeof why)) {

@@ -425,6 +425,26 @@ bool etcd_read_answer(lua_State *L, const char *body, size_t length, char *why, 
 	return ok;
 }
 
+bool etcd_read_incomplete(lua_State *L, const char *body, size_t length)
+{
+	int top = lua_gettop(L);
+	char text[32], id[ETCD_ID];
+	lua_Integer revision;
+
+	luaL_checkstack(L, 20, NULL);
+	bool ok = body && json_decode(L, body, length) && lua_istable(L, -1) &&
+		  get_text(L, "data", text, sizeof text) && strcmp(text, "incomplete") == 0 &&
+		  get_id(L, "cluster_id", 16, id) && *id && get_counter(L, "revision", &revision) &&
+		  revision > 0;
+	lua_settop(L, top);
+	if (!ok)
+		return false;
+	lua_createtable(L, 0, 2);
+	put_string(L, "cluster_id", id);
+	put_integer(L, "revision", revision);
+	return true;
+}
+
 void etcd_read_error(lua_State *L, const char *body, size_t length, char *message, size_t n)
 {
 	int top = lua_gettop(L);

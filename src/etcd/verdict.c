@@ -163,7 +163,7 @@ static void report_probe(lua_State *L, struct target *t)
 		set(L, "client_connect_error", t->client.connect_error);
 		push_why(L, t);
 	} else {
-		lua_pushliteral(L, "");
+		lua_pushstring(L, t->incomplete ? t->peer.why : "");
 	}
 	lua_setfield(L, -2, "why");
 	set(L, "code", unknown ? gravest(t) : NULL);

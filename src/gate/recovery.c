@@ -22,13 +22,13 @@ static bool no_competitor(const struct view *v, struct why *why)
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
 
-		if (p->cluster && p->cluster != v->data.cluster &&
-		    !seen_replaces(v, v->data.cluster, p->cluster))
+		if (p->holds && p->holds != v->data.cluster &&
+		    !seen_replaces(v, v->data.cluster, p->holds))
 			return rule_no(why,
 			    "node %s runs another cluster, %" PRIx64
 			    ", which may have newer data; run `etcd-bootstrap recover` on that "
-			    "node instead, or stop etcd there to recover from this node",
-			    p->key, p->cluster);
+			    "node instead, or stop the service there to recover from this node",
+			    p->key, p->holds);
 	}
 	return true;
 }
@@ -164,10 +164,16 @@ static bool has_commits(const struct view *v, const struct probe *p, struct why 
 	    p->key, p->key, p->key);
 }
 
+static bool shares_data(const struct view *v, const struct probe *p)
+{
+	return p->holds == v->data.cluster && !seen_holds(&v->me.urls, p->url) &&
+	       !p->progress.blank;
+}
+
+/* Whether it also runs etcd, and so can vote. */
 static bool is_survivor(const struct view *v, const struct probe *p)
 {
-	return p->cluster == v->data.cluster && !seen_holds(&v->me.urls, p->url) &&
-	       !p->progress.blank;
+	return p->cluster && shares_data(v, p);
 }
 
 static size_t voters_with_data(const struct view *v, const struct members *list)
@@ -196,7 +202,7 @@ static void append_not_compared(const struct view *v, struct why *why)
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
 
-		if ((p->verdict == UNKNOWN || p->verdict == REFUSED) && !p->cluster &&
+		if ((p->verdict == UNKNOWN || p->verdict == REFUSED) && !p->holds &&
 		    !p->progress.blank && !seen_holds(&v->me.urls, p->url))
 			rule_append(why, "%s%s", count++ ? ", " : "Not compared: ", p->key);
 	}
@@ -260,7 +266,7 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 			    "or use `--override survivors`, which skips every check for better "
 			    "data",
 			    q->key);
-		if (is_survivor(v, q) && !not_behind(v, q, p->ordered ? " --cluster" : "", why))
+		if (shares_data(v, q) && !not_behind(v, q, p->ordered ? " --cluster" : "", why))
 			return false;
 	}
 	/* An order stops the running survivors, and then compares the ends of their logs. */

@@ -199,6 +199,15 @@ static void read_alarms(struct reader *r, struct probe *p)
 	lua_pop(r->L, 1);
 }
 
+static uint64_t cluster_of_data(struct reader *r)
+{
+	bool incomplete = field_enter(r, "incomplete");
+	uint64_t id = field_id(r, "cluster_id");
+
+	lua_pop(r->L, incomplete);
+	return id;
+}
+
 static struct probe *probes(struct reader *r, size_t *count)
 {
 	static const char *const verdicts[] = { "unknown", "refused", "waiting", "founding",
@@ -217,6 +226,7 @@ static struct probe *probes(struct reader *r, size_t *count)
 			.tls_error = !strcmp(field_string(r, "code"), "tls"),
 			.verdict = (enum verdict)index_of(field_string(r, "verdict"), verdicts),
 			.cluster = field_id(r, "cluster_id"),
+			.holds = cluster_of_data(r),
 			/* A lenient reader gives a missing ID a value too. */
 			.member = field_text(r, "member_id") ? field_id(r, "member_id") : 0,
 			.sent = -1e9,

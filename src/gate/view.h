@@ -73,6 +73,7 @@ struct probe {                       /* what answered at one address */
 	struct members list;      /* of members, as it gave it */
 	struct answer *answer;    /* to the roll call, NULL without one */
 
+	uint64_t holds;     /* the cluster of its data, even if that is too incomplete to start */
 	uint64_t leader;    /* as it knows it, or 0 */
 	bool separate;      /* another etcd has its cluster ID, but separate data */
 	bool outvoted;      /* a majority that agrees holds other data */

@@ -170,6 +170,17 @@ static void fuzz_answer(const char *body, size_t n)
 	MUST(keys == (int)lua_rawlen(L, -1));
 }
 
+static void fuzz_incomplete(const char *body, size_t n)
+{
+	bool ok = etcd_read_incomplete(L, body, n);
+
+	MUST(lua_gettop(L) == ok);
+	if (!ok)
+		return;
+	MUST(lua_getfield(L, 1, "cluster_id") == LUA_TSTRING && is_id(lua_tostring(L, -1)));
+	MUST(lua_getfield(L, 1, "revision") == LUA_TNUMBER && lua_tointeger(L, -1) > 0);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
 	const char *body = n ? (const char *)data : NULL;
@@ -179,5 +190,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 	lua_settop(L, 0);
 	fuzz_words(body, n);
 	fuzz_answer(body, n);
+	lua_settop(L, 0);
+	fuzz_incomplete(body, n);
 	return 0;
 }

@@ -70,7 +70,7 @@ end
 local function is_stopped_everywhere(f, d)
 	return d.lost and d.turn.action == "start" and not d.damaged and not f.data_dir.locked
 		and not (d.supervisor or {}).running and not (f.host or {}).unit
-		and not tables.any(f.probes, function(probe) return probe.verdict ~= "refused" end)
+		and not tables.any(f.probes, function(probe) return probe.verdict ~= "refused" or probe.incomplete end)
 		and not tables.find(f.inventory and f.inventory.instances, "state", "dead")
 end
 

@@ -361,7 +361,7 @@ local function default_advice(f, waiting)
 	local stopped, responding, refused = {}, {}, false
 	for _, node in ipairs(waiting) do
 		local probe = probe_named(f, node.instance)
-		refused = refused or probe.verdict == "refused"
+		refused = refused or probe.verdict == "refused" and not probe.incomplete
 		if probe.verdict == "waiting" then
 			table.insert(responding, node)
 		elseif probe.code == "dns" then

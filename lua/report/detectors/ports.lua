@@ -13,6 +13,7 @@ local FAILURES = { refused = "refused", timeout = "dropped", unreachable = "drop
 
 -- Returns how connecting to the "peer" or the "client" port failed.
 local function failure(probe, kind)
+	if probe.incomplete then return nil end
 	return probe.verdict == "refused" and "refused" or FAILURES[probe[kind .. "_connect_error"]]
 end
 

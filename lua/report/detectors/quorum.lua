@@ -48,7 +48,7 @@ local function count_voters(s, cluster, voters)
 			state = "moved"
 		elseif silent and advice.is_here(f, member) then
 			state = own_state(s)
-		elseif silent and state ~= "empty" and state ~= "terminated" then
+		elseif silent and state ~= "empty" and state ~= "incomplete" and state ~= "terminated" then
 			table.insert(found.silent, plan.who(member))
 			if state == "running" then state = "starting" end
 		end
@@ -153,11 +153,13 @@ local function of_split(f, add)
 		data_sets.ADVICE)
 end
 
--- Returns the cluster of this node's data if etcd is stopped on every node, so that no probe shows it.
+-- Returns the cluster of this node's or a peer's data if etcd is stopped on every node, so that no probe shows it.
 local function stopped_cluster(f)
 	local data = f.data_dir
 	local unknown = not next(f.probes) or tables.any(f.probes, function(probe) return probe.verdict == "unknown" end)
-	return not unknown and data.state == "member" and not data.unused and { id = data.cluster_id, members = {} } or nil
+	local id = data.state == "member" and not data.unused and data.cluster_id
+		or (clusters.newest_incomplete(f) or {}).cluster_id
+	return not unknown and id and { id = id, members = {} } or nil
 end
 
 -- A rejected probe or a blocked client port is no evidence of lost quorum. A replaced cluster is meant to have none.

@@ -132,7 +132,7 @@ local function of_learner(s, add)
 end
 
 local IDLE = { stopped = "down", unreachable = "down", unresolved = "unresolved",
-	empty = "running", running = "running" }
+	empty = "running", incomplete = "running", running = "running" }
 
 -- Returns the listed nodes that have no member, in those groups. This node is in the group `here`.
 local function idle_nodes(s)

@@ -47,7 +47,8 @@ local function old_cluster(run, f, known)
 	local own = order_file.cluster(run.state, f.data_dir)
 	local seen = f.cluster or own and tables.find(f.clusters, "id", etcd.decimal(own))
 	for _, cluster in ipairs(f.clusters) do seen = seen or not is_stale(f, known, own, cluster) and cluster or nil end
-	return seen and etcd.hex(seen.id) or own, seen
+	local id = seen and seen.id or not own and (clusters.newest_incomplete(f) or {}).cluster_id
+	return id and etcd.hex(id) or own, seen
 end
 
 -- A member list without quorum may be stale, so every listed instance may then be a voter.
@@ -95,6 +96,8 @@ local function examine(run, f, node, known, cluster_id)
 		node.state, node.voter = "stopped", false -- it has no data of the old cluster, and ignores the order
 	elseif probe and probe.cluster_id then
 		node.state = "running"
+	elseif probe and probe.incomplete and etcd.hex(probe.incomplete.cluster_id) == cluster_id then
+		node.state = "stopped"
 	elseif probe and (probe.verdict == "waiting" or exchange.may_serve(probe)) then
 		scope.update(node, exchange.fetch(run, node.peer_url))
 	end

@@ -12,7 +12,7 @@ local candidates = {}
 ---@class Candidate : RaftProgress
 ---@field name string
 ---@field mine boolean?
----@field probe Probe?  of another node whose etcd responds
+---@field probe Probe?  of another node that has reported its progress
 
 local function candidate(progress, fields)
 	for key, value in pairs(progress or {}) do fields[key] = value end
@@ -37,7 +37,7 @@ local function peers(f)
 		local probe = f.probes[key]
 		local name = probe.name or key
 		local is_peer = probe.peer_url ~= f.me.peer_urls[1] and (name ~= f.me.name or clusters.instance(f.inventory, key))
-		if is_peer and not (probe.progress or {}).blank and not (by_name[name] or {}).cluster_id then
+		if is_peer and not (probe.progress or {}).blank and not clusters.of_data(by_name[name] or {}) then
 			by_name[name] = probe
 		end
 	end
@@ -53,9 +53,9 @@ function candidates.find(run, f, usable)
 	local own = { name = f.me.name or "this node", mine = true, ceiling = f.recovery.ceiling }
 	local list = { usable and candidate(f.recovery.progress, own) or nil }
 	for name, probe in pairs(peers(f)) do
-		if probe.cluster_id == f.data_dir.cluster_id and not is_corrupt(run, probe) then
+		if clusters.of_data(probe) == f.data_dir.cluster_id and not is_corrupt(run, probe) then
 			table.insert(list, candidate(probe.progress, { name = name, probe = probe }))
-		elseif not probe.cluster_id and needs_more_than_two(run, f) then
+		elseif not clusters.of_data(probe) and needs_more_than_two(run, f) then
 			table.insert(list, { name = name })
 		end
 	end

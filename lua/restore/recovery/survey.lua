@@ -42,9 +42,9 @@ local ROUTE = "/recovery"
 
 local function query(run, f, probe)
 	local is_local = probe.peer_url == f.me.peer_urls[1]
-	if probe.cluster_id == f.data_dir.cluster_id then
+	if clusters.of_data(probe) == f.data_dir.cluster_id then
 		probe.progress = survivors.progress(run, probe)
-		if is_local then f.recovery.progress = probe.progress end
+		if is_local and probe.cluster_id then f.recovery.progress = probe.progress end
 	elseif not is_local then
 		local announced = survivors.peer_get(run, probe.peer_url .. ROUTE, run.policy.etcd.connect_timeout)
 		f.recovery.competitor = announced.recovering and (probe.name or probe.key) or f.recovery.competitor
@@ -66,7 +66,7 @@ local function drop_former_members(run, f)
 	for key, probe in pairs(current[1] and f.probes or {}) do
 		local instance = clusters.instance(f.inventory, key)
 		local listed = instance and instance.state ~= "dead"
-		if not listed and not probe.cluster_id and not tables.contains(current, probe.peer_url) then f.probes[key] = nil end
+		if not (listed or clusters.of_data(probe) or tables.contains(current, probe.peer_url)) then f.probes[key] = nil end
 	end
 end
 

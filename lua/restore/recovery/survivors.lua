@@ -45,7 +45,8 @@ function survivors.lost(f)
 			return not facts.unseen(f, cluster.id) and cluster or nil
 		end
 	end
-	return mine and { id = mine, members = {} } or nil
+	local id = mine or (facts.newest_incomplete(f) or {}).cluster_id
+	return id and { id = id, members = {} } or nil
 end
 
 local function integer(text)
@@ -115,6 +116,7 @@ end
 ---@param probe Probe
 ---@return RaftProgress
 function survivors.progress(run, probe)
+	if probe.incomplete then return { revision = probe.incomplete.revision } end
 	local status = probe.client_url and survivors.status(run, probe.client_url)
 	if status then return { committed = status.committed, revision = status.revision, term = status.term } end
 	local header = survivors.peer_get(run, probe.peer_url .. "/members/hashkv", HASH_TIMEOUT, "{}").header
@@ -231,6 +233,8 @@ local function candidates(run, f, lost)
 			one.member_id = probe.member_id
 			table.insert(list, one)
 			me = mine and one or me
+		elseif not mine and (probe.incomplete or {}).cluster_id == lost.id then
+			table.insert(list, { name = probe.name or probe.key, mine = false, why = probe.why })
 		end
 	end
 	if f.data_dir.state == "member" and f.data_dir.cluster_id == lost.id and not f.data_dir.blank then

@@ -4,6 +4,7 @@ local assert = require "luassert"
 local damage = require "spec.integration.damage"
 local datadir = require "etcd.storage.datadir"
 local history = require "spec.integration.history"
+local json = require "core.json"
 local kept = require "spec.integration.kept"
 local world = require "spec.integration.world"
 
@@ -35,6 +36,35 @@ describe("a member without its last WAL segment", function()
 		assert.equal(0, (w:ends("a", { "--yes", verb = "recover" })))
 		w:boot "a"
 		w:must_get("a", "key", "value")
+	end)
+
+	world.it("keeps empty nodes from restoring an older backup, and is their advice #invariant", function(w)
+		history.configure(w)
+		kept.founded(w, "a")
+		local place = datadir.at(w:machine "a".data)
+		history.back_up(w, "a", "saved")
+		while not damage.files(place.wal, "wal")[2] do assert(damage.pad_wal(w:client "a")) end
+		w:must_put("a", "k", "newer")
+		w:stop "a"
+		assert(os.remove(damage.files(place.wal, "wal")[2]))
+		w:list { "a", "b" }
+		kept.keep(w, "a"):says "Waiting for an operator"
+
+		local refusal = history.command(w, "b", 4, "restore", "latest")
+		assert.matches("node a has newer data", refusal)
+		assert.not_matches("not compared", refusal)
+		kept.keep(w, "b"):says "waiting"
+		assert.matches("node a has newer data", history.command(w, "b", 4, "restore", "latest", "--cluster"))
+		local diagnose = w:beside("b", "diagnose", { "--json" })
+		diagnose:exit()
+		local report = json.decode(diagnose:stdout())
+		assert.equal("a", report.next_step.node)
+		assert.matches("recover .*%-%-cluster", report.next_step.command)
+		assert.equal(1, #report.problems, diagnose:stdout())
+		assert.matches("with incomplete data: a", report.problems[1].detail)
+		history.command(w, "a", 0, "recover", "--cluster", "--yes")
+		w:converge "a b"
+		w:must_get("b", "k", "newer")
 	end)
 end)
 

@@ -94,6 +94,21 @@ local function expect_no_start(trial, node, starts, asides)
 	end, 120), "the service neither starts etcd nor gives up")
 end
 
+-- Only a has the last writes. Under `run`, nothing is left on a that could say so.
+local function expect_refusals(trial)
+	local nodes = trial.fleet.nodes
+	local function expect(node, ...)
+		local run = trial.fleet:spawn(node, ...)
+		if run:exit() ~= 4 or not run:log():find("node a ", 1, true) then
+			trial:fail("lost", "`%s` on %s ignores the newer data of a: %s", ..., node.name, run:log())
+		end
+	end
+	expect(nodes.b, "recover", "--yes")
+	trial.fleet:power_off "b c"
+	expect(nodes.c, "restore", "latest")
+	trial.fleet:start "b c"
+end
+
 ---@param trial PartialLossTrial
 function scenario.play(trial, text)
 	local how, what, names, circumstance = text:match "^(%l+) (%l+) of ([%l ]+),? ?(%l*)$"
@@ -118,6 +133,7 @@ function scenario.play(trial, text)
 	end
 	all:start(all.nodes)
 	for _, node in ipairs(victims) do expect_no_start(trial, node, starts, asides[node]) end
+	if circumstance == "lagging" and all.command == "supervise" then expect_refusals(trial) end
 	trial.majority_lost = circumstance == "lagging" or 2 * #victims > #all.nodes
 	if needs_restore then restore(trial) end -- the advice for that has no command
 	trial:follow_advice()
