@@ -290,8 +290,7 @@ end
 -- A clock that was ahead at the end of a cluster goes back only in a successor.
 local function add_later_doubts(history, range)
 	for _, later in ipairs(ranges.list(history)) do
-		local went_back = later.bases[1].at < math.min(later.dates.floor, range.to.time)
-			and (later.uncertain or math.huge) < (range.uncertain or range.to.time)
+		local went_back = (later.uncertain or math.huge) < (range.uncertain or range.to.time)
 		if went_back and history.clusters[later.cluster_id].replaces[range.cluster_id] then
 			range.uncertain = later.uncertain
 			table.move(later.steps, 1, #later.steps, #range.steps + 1, range.steps)

@@ -136,21 +136,25 @@ describe("in a random history", function()
 		assert(not failures[1], ("%d histories failed:\n%s"):format(#failures, table.concat(failures, "\n")))
 	end)
 
-	it("a restore from a replaced cluster warns if its clock went back only in the successor", function()
-		local world = archive_history.new(1, function() end)
-		world:run(3)
-		world.skew, world.wrong_clocks = 86400, 1
-		world:run(3)
-		local name = world.newest
-		world.skew = 0
-		world:succeed("restore", name)
-		world:run(3)
-		world:pass(3 * 86400)
-		local history = world:history()
-		for _, write in ipairs(world.writes) do
-			check_time(world, history, tables.find(history.backups, "name", name), write.time + 3)
-		end
-	end)
+	for when, rounds in pairs { ["at the start of"] = 0, ["only during"] = 3 } do
+		it(("a restore from a replaced cluster warns if its clock went back %s the successor"):format(when), function()
+			local world = archive_history.new(1, function() end)
+			world:run(3)
+			world.skew, world.wrong_clocks = 86400, 1
+			world:run(3)
+			local name = world.newest
+			if rounds == 0 then world.skew = 0 end
+			world:succeed("restore", name)
+			world:run(rounds)
+			world.skew = 0
+			world:run(3)
+			world:pass(3 * 86400)
+			local history = world:history()
+			for _, write in ipairs(world.writes) do
+				check_time(world, history, tables.find(history.backups, "name", name), write.time + 3)
+			end
+		end)
+	end
 
 	it("a restore to a time never ends early without a warning after the clock has leapt forward and back", function()
 		local failures = {}
