@@ -373,10 +373,11 @@ local function doubted_by_disk(run, f)
 	return doubted
 end
 
----Begins a record if some members may lack writes. Once etcd is stopped here, their new writes would hide that.
+---Begins a record if other members may lack writes that the local one has. Once it stops, new writes would hide that.
 ---@param run Run
 ---@param f Facts  with a cluster
 function comparison.save_doubts(run, f)
+	if members_behind(run, f.cluster)[f.data_dir.member_id] then return end
 	local doubted = (f.me.running and doubted_members or doubted_by_disk)(run, f)
 	if not next(doubted) or witnesses.recorded(run.state, f.cluster) then return end
 	witnesses.record(run.state, f.cluster, witnesses.presumed(run.state, f, doubted), nil, doubted)

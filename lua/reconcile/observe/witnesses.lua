@@ -3,8 +3,8 @@
 -- Invariant: a copy is no second witness. A new member copies the leader's data, right or wrong, so it becomes one
 -- only once it has agreed with every other voter that is not outvoted. The rule is the same on every node.
 --
--- A supervisor keeps a record. So does a refused repair, until the next `run` or until one side of its dispute has been
--- replaced. Without one, every voter is presumed to be a witness, unless it may lack writes that another one has.
+-- A supervisor keeps a record. So does a refused repair, until one side of its dispute has been replaced.
+-- Without a record, every voter is presumed to be a witness, unless it may lack writes that another one has.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local consistency = require "facts.consistency"
@@ -56,10 +56,11 @@ function witnesses.doubts(state, cluster)
 	return record_of(state, cluster).doubted
 end
 
----Drops the record of a node that no longer has a supervisor to keep it current.
+---Drops a supervisor's record, on a node that no longer has one to keep it current.
 ---@param state State
 function witnesses.forget(state)
-	state:remember(STATE_KEY, nil)
+	local record = state:recall(STATE_KEY)
+	if type(record) ~= "table" or not record.doubted then state:remember(STATE_KEY, nil) end
 end
 
 ---Records the standings of the current voters.

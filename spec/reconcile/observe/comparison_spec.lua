@@ -214,6 +214,21 @@ describe("comparison", function()
 		assert.is_true(refused "ade")
 	end)
 
+	it("keeps the doubts of a refused repair over a start without a supervisor", function()
+		members.a.revision = 6
+		local f = observe()
+		comparison.save_doubts(run, f)
+		witnesses.forget(run.state)
+		assert.same({ [build.id "b"] = true, [build.id "c"] = true }, witnesses.doubts(run.state, f.cluster))
+	end)
+
+	it("records no doubts for a member that is behind, whose later repair they would block", function()
+		members.a.revision = 6
+		local f = observe("abc", "b")
+		comparison.save_doubts(run, f)
+		assert.is_nil(witnesses.recorded(run.state, f.cluster))
+	end)
+
 	local function observe_without_a(own)
 		local f = build.seen(build.voters("bc", "abc"))
 		f.data_dir.member_id = build.id(own or "b")
