@@ -144,6 +144,11 @@ static bool nodes_reachable(const struct view *v, struct why *why)
 		    f->urls.n ? probe_at(v->probes, v->nprobes, f->urls.at[0]) : NULL;
 		bool ready = h && h->last && h->last->ready;
 
+		if (p && p->holds && !p->cluster)
+			return rule_no(why,
+			    "node %s has incomplete data, which may be newer than the backup; run "
+			    "`etcd-bootstrap diagnose` on that node",
+			    f->name);
 		if (seen_myself(v, f) ||
 		    (p && (p->verdict == WAITING || (p->verdict == REFUSED && ready))))
 			continue;
