@@ -127,6 +127,8 @@
 ---@class IncompleteData
 ---@field cluster_id Id
 ---@field revision integer  of its database
+---@field committed integer?  the index of its database, if the WAL ends before that
+---@field applied_term integer?  see DataDir
 
 ---@class Alarm                that etcd has raised, until somebody clears it
 ---@field alarm string         "NOSPACE" "CORRUPT", or a newer one
@@ -154,6 +156,7 @@
 ---@field unused boolean       the log holds nothing but the bootstrap entries of its founding list
 ---@field blank boolean?       the member joined a cluster, and has received nothing from it
 ---@field incomplete string?   why a stopped member must not start, although `recover` can use its data
+---@field applied_term integer?  with `incomplete`: the term of the entry `applied`, from etcd 3.5 on
 ---@field standalone string?   the member's peer URL, if etcd is stopped and the data lists no other member
 ---@field trial StartTrial?    of hidden data: the journal's, or an empty table
 ---@field staged boolean?      the claim's backup is downloaded and ready to install

@@ -11,7 +11,9 @@ local report = {}
 ---@return string
 function report.beyond_wal(last, data)
 	if (data.applied or 0) <= last then return "" end
-	return ("; the database reaches index %d, so it is newer than any WAL with a lower index"):format(data.applied)
+	return ("; the database reaches index %d, so it is newer than any WAL with a lower %s")
+		:format(data.applied, data.applied_term and "index, or a term below " .. data.applied_term
+			or data.incomplete and "commit index" or "index")
 end
 
 local function row(name, progress, state)

@@ -233,7 +233,11 @@ local function no_survivor_ahead(job, f)
 		local order, member = (node.response or {}).order, (node.response or {}).stopped
 		if member and order and order.cluster_id == job.scope.cluster_id and not node.mine then
 			local other = { name = node.name, committed = member.committed, term = member.term,
-				last = math.max(member.index, member.committed) }
+				last = math.max(member.index, member.committed), truncated = member.truncated, applied_term = member.applied_term }
+			if own.truncated and not own.applied_term and other.committed < own.committed and other.last > own.committed then
+				warn(job, ("node %s has uncommitted entries after index %d, which this recovery leaves out. Only the lost part "
+					.. "of this node's WAL could show whether they were acknowledged"):format(node.name, own.committed))
+			end
 			if not member.damaged then
 				table.insert(logs, other)
 			elseif ranking.compare(own, other) == "behind" then
@@ -285,9 +289,15 @@ end
 
 local function warn_of_newer_writes(job, f)
 	local newer = newer_writes(job, f)
-	if not newer then return end
-	warn(job, ("--aside sets aside newer writes: %s. The new cluster lacks them; only the old data keeps them")
-		:format(newer))
+	if newer then
+		return warn(job, ("--aside sets aside newer writes: %s. The new cluster lacks them; only the old data keeps them")
+			:format(newer))
+	end
+	if not clusters.newest_incomplete(f) then return end
+	local node, revision = newer_node(job, f)
+	if not node then return end
+	warn(job, ("node %s has newer data than the backup (revision %d, against %d), which the new cluster lacks")
+		:format(node.name, node.revision, revision))
 end
 
 local function warn_of_wal(job, f)

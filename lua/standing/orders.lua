@@ -36,6 +36,8 @@ local orders = {}
 ---@field revision integer  of its database
 ---@field ceiling integer  the highest revision that its WAL can lead to
 ---@field damaged boolean?  no recovery can use its data
+---@field truncated boolean?  see RaftProgress
+---@field applied_term integer?
 
 ---@class OrderResponse : Orders  What a node serves on its peer port while its etcd is stopped.
 ---@field issuing boolean?  the command that issued the order is serving it
@@ -69,7 +71,7 @@ local ORDER = {
 	node = TEXT, peer_url = TEXT, committed = check.boolean, complete = check.boolean, limits = { limits, default = {} },
 }
 local STOPPED = { term = count, index = count, committed = count, revision = count, ceiling = count,
-	damaged = check.boolean }
+	damaged = check.boolean, truncated = check.boolean, applied_term = check.whole(0, 1 << 61) }
 
 ---Returns the valid parts of a decoded document.
 ---@param document any

@@ -419,6 +419,8 @@ describe("etcd.probe", function()
 		local address, place = "127.44.8.3", listener.directory()
 		for fields, expected in pairs {
 			['"cluster_id":"cdf818194e3a8c32","revision":7'] = { "refused", { cluster_id = CLUSTER, revision = 7 } },
+			['"cluster_id":"1","revision":7,"committed":9,"applied_term":3'] =
+				{ "refused", { cluster_id = "1", revision = 7, committed = 9, applied_term = 3 } },
 			['"cluster_id":"cdf818194e3a8c32","revision":-7'] = { "unknown" }, ['"revision":7'] = { "unknown" },
 		} do
 			local served = { ["/bootstrap"] = page(('{"data":"incomplete",%s}'):format(fields)) }

@@ -26,12 +26,12 @@ local function harm(logged, applied, peer)
 	return not recovers and applied >= peer and "the best data is refused"
 end
 
--- The peer is the one that cannot start, and its supervisor reports the revision.
+-- The peer is the one that cannot start. This node's WAL goes on with entries that a later leader has replaced.
 local function harm_to_peer(applied, peer)
-	local f = facts(applied, applied, peer)
-	f.recovery.ceiling = applied
+	local f = facts(LAST, applied, peer)
+	f.recovery.ceiling = LAST
 	f.probes["i-b"] = build.probe("b", "refused",
-		{ incomplete = { cluster_id = build.CLUSTER, revision = peer }, progress = { revision = peer } })
+		{ incomplete = { cluster_id = build.CLUSTER }, progress = { committed = peer, revision = peer } })
 	if gate.check(f, { action = "recover" }) then return applied < peer and "a recovery loses a write" end
 	return applied >= peer and "the best data is refused"
 end

@@ -105,6 +105,9 @@ local function newer_backup() job.choice.from.metadata, f.me.etcd_version = { ve
 local function exec() job.run.policy.exec = { "etcd" } end
 local function large_database() b.mine, host.size = true, 501 end
 local function down() f.probes["i-b"] = build.probe("b", "refused") end
+local function incomplete()
+	f.probes["i-b"] = build.probe("b", "refused", { incomplete = { cluster_id = "8", revision = REVISION + 1 } })
+end
 local function rejected() f.probes["i-b"] = build.probe("b", "unknown", { healthy = true, why = "denied" }) end
 
 local newer, ahead = stopped { revision = REVISION + 1 }, stopped { committed = 61 }
@@ -193,6 +196,7 @@ local LIMITS = {
 			function() f.successor = { id = build.CLUSTER, command = "rejoin" } end },
 	},
 	["node chosen"] = {
+		{ "refuses beside newer incomplete data of another cluster", refused "node b has newer data", incomplete },
 		{ "gives up newer writes with --aside", PASSES, running(build.CLUSTER, REVISION + 1), option "aside" },
 		{ "ignores the revision of another cluster", PASSES, running("8", REVISION + 1) },
 		{ "compares the cluster of the local data", refused "newer data", running("8", REVISION + 1),
@@ -202,6 +206,7 @@ local LIMITS = {
 	["node staged"] = {
 		{ "warns of the newer writes that a member sets aside", "^warn: .*revision 101", option "aside",
 			function() f.data_dir.state, host.furthest = "member", { name = "a", revision = REVISION + 1 } end },
+		{ "warns of newer incomplete data with --aside", "^warn: node b has newer data", incomplete, option "aside" },
 		{ "accepts a running member of the new cluster", PASSES, running(NEW) },
 		{ "leaves the version to a replay", PASSES, newer_backup, function() job.staged.point = {} end },
 	},
@@ -223,6 +228,7 @@ local LIMITS = {
 		{ "refuses a drill without a supervisor", "spare nodes", option "drill", drill_cluster, unsupervised },
 	},
 	["cluster chosen"] = {
+		{ "refuses beside newer incomplete data of another cluster", refused "node b has newer data", incomplete },
 		{ "waits until the upload is due", refused "again in 1 s", quorum, drained, function() f.now = f.now + 14 end },
 		{ "waits for no upload without quorum", PASSES, drained },
 		{ "advises no --aside for `latest`", "restore [^`]*latest` on each.*compare it first", unsupervised },
@@ -264,6 +270,11 @@ local LIMITS = {
 		{ "refuses further commits of a later term", refused "further ahead", stopped { term = 3, committed = 51 } },
 		{ "refuses a later term without further commits", refused "further ahead", stopped { term = 3 } },
 		{ "refuses a longer log without further commits", refused "b is further ahead.*index 61", stopped { index = 61 } },
+		{ "refuses further commits of a truncated WAL", refused "b is further ahead",
+			stopped { term = 1, index = 40, committed = 55, truncated = true } },
+		{ "only warns of uncommitted entries beyond its own truncated WAL", "^warn: node b has uncommitted",
+			stopped { term = 3, index = 80 },
+			function() build.with(f.recovery.progress, { committed = 70, truncated = true }) end },
 		{ "accepts an equal log", PASSES, stopped { index = 60 } },
 		{ "accepts a longer log of an earlier term", PASSES, stopped { term = 1, index = 70 } },
 		{ "warns of damaged data that shows no newer log", "^warn: node b may have", stopped { damaged = true } },

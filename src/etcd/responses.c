@@ -429,19 +429,24 @@ bool etcd_read_incomplete(lua_State *L, const char *body, size_t length)
 {
 	int top = lua_gettop(L);
 	char text[32], id[ETCD_ID];
-	lua_Integer revision;
+	lua_Integer revision, committed, term;
 
 	luaL_checkstack(L, 20, NULL);
 	bool ok = body && json_decode(L, body, length) && lua_istable(L, -1) &&
 		  get_text(L, "data", text, sizeof text) && strcmp(text, "incomplete") == 0 &&
 		  get_id(L, "cluster_id", 16, id) && *id && get_counter(L, "revision", &revision) &&
-		  revision > 0;
+		  revision > 0 && get_counter(L, "committed", &committed) &&
+		  get_counter(L, "applied_term", &term);
 	lua_settop(L, top);
 	if (!ok)
 		return false;
-	lua_createtable(L, 0, 2);
+	lua_createtable(L, 0, 4);
 	put_string(L, "cluster_id", id);
 	put_integer(L, "revision", revision);
+	if (committed > 0)
+		put_integer(L, "committed", committed);
+	if (term > 0)
+		put_integer(L, "applied_term", term);
 	return true;
 }
 

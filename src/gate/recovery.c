@@ -121,12 +121,14 @@ bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
 	return true;
 }
 
-/* Refuses if the other node has committed more than this node's log can hold. */
+/* Refuses if the other node has committed more than this node's log can hold. Against a node that
+ * has lost the end of its WAL, uncommitted entries count only if they reach its database's term. */
 static bool not_behind(
     const struct view *v, const struct probe *p, const char *option, struct why *why)
 {
 	const struct progress *own = &v->recovery.own, *other = &p->progress;
-	double last = own->last > own->committed ? own->last : own->committed;
+	bool counts = p->cluster || (other->applied_term > 0 && own->term >= other->applied_term);
+	double last = counts && own->last > own->committed ? own->last : own->committed;
 	double ceiling = own->revision > v->recovery.ceiling ? own->revision : v->recovery.ceiling;
 
 	if (other->committed > last)

@@ -170,7 +170,7 @@ static void read_inventory(struct reader *r, struct view *v)
 
 static struct progress progress(struct reader *r)
 {
-	struct progress p = { -1, -1, -1, -1, false };
+	struct progress p = { -1, -1, -1, -1, -1, false };
 
 	if (!field_enter(r, "progress"))
 		return p;
@@ -178,6 +178,7 @@ static struct progress progress(struct reader *r)
 	field_number(r, "revision", &p.revision);
 	field_number(r, "term", &p.term);
 	field_number(r, "last", &p.last);
+	field_number(r, "applied_term", &p.applied_term);
 	p.blank = field_flag(r, "blank");
 	lua_pop(r->L, 1);
 	return p;

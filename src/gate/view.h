@@ -52,8 +52,8 @@ struct answer {              /* of a machine that waits, to the roll call */
 
 enum verdict { UNKNOWN, REFUSED, WAITING, FOUNDING, NO_QUORUM, LEARNER, QUORUM };
 
-struct progress { /* see RaftProgress in lua/restore/recovery/survey.lua; -1 is unknown */
-	double committed, revision, term, last;
+struct progress { /* see RaftProgress in lua/restore/recovery/ranking.lua; -1 is unknown */
+	double committed, revision, term, last, applied_term;
 	bool blank; /* a joiner that has received nothing */
 };
 

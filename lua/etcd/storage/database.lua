@@ -122,13 +122,24 @@ local function at_one_time(path, look)
 	return nil, ("%s is not a readable etcd database: the file is damaged or has another format"):format(path)
 end
 
--- The index of the last entry that was applied, 0 for none -> integer | nil, message
-function database.applied(path)
+local function meta_integer(path, key)
 	return at_one_time(path, function(file, from)
-		local value = in_bucket(file, from, "meta", "consistent_index")
+		local value = in_bucket(file, from, "meta", key)
 		if value == false then return 0 end
 		return value and #value == 8 and string.unpack(">i8", value) or nil
 	end)
+end
+
+-- The index of the last entry that was applied, 0 for none -> integer | nil, message
+function database.applied(path)
+	return meta_integer(path, "consistent_index")
+end
+
+---Returns the term of that entry, or 0 before etcd 3.5, which does not store it.
+---@param path string
+---@return integer?, string?
+function database.applied_term(path)
+	return meta_integer(path, "term")
 end
 
 ---Returns whether the file is missing or empty, so that etcd would create a new database.

@@ -256,6 +256,12 @@ local function incomplete(place, dir, names)
 		and ("a .snap file in %s is missing or empty, so etcd would crash"):format(place.snap)
 end
 
+-- After a downgrade, etcd 3.4 leaves an outdated term in the database.
+local function applied_term(place)
+	local version, term = db.cluster_version(place.database), db.applied_term(place.database)
+	return version and etcd_version.at_least(version, "3.5.0") and term ~= 0 and term or nil
+end
+
 local function look_at_log(place, dir, names, last)
 	local damage = idle(place)
 		and (wal.damage(place.wal, names, place.snap, dir.applied) or lost_database(place, names, dir.applied)
@@ -274,6 +280,7 @@ local function look_at_log(place, dir, names, last)
 	dir.unused, dir.founders = list ~= nil and not dir.locked, list or log.founders
 	dir.used = not log.unused or nil
 	dir.incomplete = not dir.locked and incomplete(place, dir, names) or nil
+	dir.applied_term = dir.incomplete and applied_term(place)
 	return "member", ""
 end
 

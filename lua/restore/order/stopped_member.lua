@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
+local ranking = require "restore.recovery.ranking"
 local stored_alarms = require "restore.stored_alarms"
 
 ---Returns nil if an etcd is still using the data. What cannot be read counts as 0.
@@ -16,5 +17,6 @@ return function(place)
 	local damaged = data.state ~= "member" or revision == 0
 		or (stored_alarms.corrupt(place.database) or {})[data.member_id]
 	return { term = extent.term or 0, index = index, committed = math.max(extent.committed or 0, applied or 0),
-		revision = revision, ceiling = revision + math.max(0, index - (applied or index)), damaged = damaged or nil }
+		revision = revision, ceiling = revision + math.max(0, index - (applied or index)), damaged = damaged or nil,
+		truncated = ranking.is_truncated(data, index), applied_term = data.applied_term }
 end

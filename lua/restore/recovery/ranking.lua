@@ -2,6 +2,7 @@
 --
 -- Invariant: a survivor is behind only if the other one has all of its writes that were committed in their own term.
 -- A member stores a write before it learns of the commit, so a commit index or revision does not show where a log ends.
+-- The exception is a truncated WAL of etcd 3.4, whose commits have no known term, and count before uncommitted entries.
 -- SPDX-License-Identifier: MIT
 local orders = require "standing.orders"
 local tables = require "util.tables"
@@ -15,6 +16,16 @@ local ranking = {}
 ---@field term integer?  of that entry; without `last`, the member's current term
 ---@field ceiling integer?  the highest revision that the log can lead to
 ---@field blank boolean?  it has no data, like a joiner that has received nothing
+---@field truncated boolean?  the WAL has lost its end, so the last commits are only in the database
+---@field applied_term integer?  of the last of those
+
+---Returns the field `truncated` for this node's data.
+---@param data DataDir
+---@param last integer?  the WAL's last index
+---@return true?
+function ranking.is_truncated(data, last)
+	return data.incomplete and (data.applied or 0) > (last or 0) or nil
+end
 
 -- The database may have entries that the WAL has lost.
 local function end_of(log)
@@ -22,6 +33,8 @@ local function end_of(log)
 end
 
 local function lacks_commits(log, other)
+	local may_be_replaced = other.truncated and (log.term or 0) < (other.applied_term or math.huge)
+	if may_be_replaced and log.committed then return other.committed > log.committed end
 	if other.committed then return log.last and other.committed > end_of(log).index end
 	return other.revision and log.ceiling and other.revision > math.max(log.ceiling, log.revision or 0)
 end

@@ -15,6 +15,7 @@ local observe = require "reconcile.observe.observe"
 local origin = require "standing.origin"
 local private = require "util.private"
 local quorum_log = require "standing.quorum_log"
+local ranking = require "restore.recovery.ranking"
 local rollback = require "history.points.rollback"
 local rollcall = require "reconcile.observe.rollcall"
 local standing = require "standing.standing"
@@ -134,6 +135,7 @@ function survey.progress(run, f)
 	drop_former_members(run, f)
 	local own, wal = f.recovery.progress, datadir.extent(run.place) or {}
 	f.recovery.progress = { term = wal.term, last = wal.index, revision = own.revision,
+		truncated = ranking.is_truncated(f.data_dir, wal.index), applied_term = f.data_dir.applied_term,
 		committed = math.max(own.committed or 0, wal.committed or 0, f.data_dir.applied or 0) }
 end
 

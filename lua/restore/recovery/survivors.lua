@@ -116,7 +116,11 @@ end
 ---@param probe Probe
 ---@return RaftProgress
 function survivors.progress(run, probe)
-	if probe.incomplete then return { revision = probe.incomplete.revision } end
+	local data = probe.incomplete
+	if data then
+		return { revision = data.revision, committed = data.committed, truncated = data.committed and true,
+			applied_term = data.applied_term }
+	end
 	local status = probe.client_url and survivors.status(run, probe.client_url)
 	if status then return { committed = status.committed, revision = status.revision, term = status.term } end
 	local header = survivors.peer_get(run, probe.peer_url .. "/members/hashkv", HASH_TIMEOUT, "{}").header

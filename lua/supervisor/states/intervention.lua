@@ -88,7 +88,8 @@ local function report_incomplete(node, server)
 	if node.once("incomplete port", message) then
 		log.warn(("%s. The other nodes cannot see that this one has data"):format(message))
 	end
-	local body = json.encode { data = "incomplete", cluster_id = etcd.hex(data.cluster_id), revision = member.revision }
+	local body = json.encode { data = "incomplete", cluster_id = etcd.hex(data.cluster_id), revision = member.revision,
+		committed = member.truncated and member.committed, applied_term = member.applied_term }
 	if server then server:set("/bootstrap", body) end
 	return server
 end

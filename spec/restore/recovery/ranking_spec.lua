@@ -78,8 +78,9 @@ local function permits(own, other, options)
 	local f = build.facts("a", "abcde")
 	f.data_dir = { state = "member", why = "", cluster_id = build.CLUSTER, member_id = build.id "a" }
 	f.recovery = { progress = own, ceiling = own.ceiling }
-	f.probes["i-b"] = build.probe("b", "no-quorum",
-		{ cluster_id = build.CLUSTER, members = build.members "abcde", progress = other })
+	f.probes["i-b"] = other.truncated
+		and build.probe("b", "refused", { incomplete = { cluster_id = build.CLUSTER }, progress = other })
+		or build.probe("b", "no-quorum", { cluster_id = build.CLUSTER, members = build.members "abcde", progress = other })
 	local permit, message = gate.check(f, { action = "recover", ordered = options.ordered })
 	return permit ~= nil, message or ""
 end
@@ -114,6 +115,20 @@ describe("the ranking of survivors", function()
 			end
 		end)
 		assert.is_true(refused > 0)
+	end)
+
+	it("keeps the commits of a survivor that has lost the end of its WAL, as the gate does", function()
+		each_pair(function(a, b)
+			if b.committed < 2 then return end
+			local own, last = views(a), math.random(b.committed - 1)
+			local term = math.random(2) == 1 and b.log[b.committed].term or nil
+			local report = { committed = b.committed, truncated = true, applied_term = term }
+			local chosen = ranking.newest { own, build.with({ last = last, term = b.log[last].term }, report) }[1] == own
+			local has_them = a.log[b.committed] == b.log[b.committed]
+			assert(not chosen or has_them or not b.log[b.committed].acknowledged)
+			assert(chosen or a.committed < b.committed and not (term and has_them))
+			for _, ordered in ipairs { false, true } do assert(chosen == permits(own, report, { ordered = ordered })) end
+		end)
 	end)
 
 	it("does not put this node first because it alone knows its commit index", function()

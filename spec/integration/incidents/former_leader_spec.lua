@@ -1,0 +1,45 @@
+-- A longer log is not the newer one if a later leader has replaced its end.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local cluster = require "spec.integration.cluster"
+local damage = require "spec.integration.damage"
+local datadir = require "etcd.storage.datadir"
+local history = require "spec.integration.history"
+local kept = require "spec.integration.kept"
+local task = require "core.task"
+local world = require "spec.integration.world"
+
+describe("a former leader with uncommitted entries", function()
+	for _, version in ipairs { "3.4", "3.5", "3.6", "3.7" } do
+		world.it("yields to the commits of a member without its last segment #invariant, etcd " .. version, function(w)
+			w.policy.exec = ("{ %q }"):format(assert(cluster.binary(version)))
+			kept.founded(w, "a b c")
+			local place = datadir.at(w:machine "a".data)
+			while not damage.files(place.wal, "wal")[2] do assert(damage.pad_wal(w:client "a")) end
+			w:lead("b", "a b c")
+			history.kill(w, "a c")
+			local puts = {}
+			for i = 1, 40 do
+				puts[i] = task.spawn(cluster.call, w:client "b", "/v3/kv/put", { key = "eA==" }, nil, 1)
+			end
+			for _, put in ipairs(puts) do put:join() end
+			w:kill "b"
+			kept.keep(w, "a")
+			kept.keep(w, "c")
+			w:must_put("a", "k", "newer")
+			local term = math.tointeger(tonumber(cluster.status(w:client "a").raftTerm))
+			w:kill "c" -- first, or a would hand its leadership over in a new term
+			w:stop "a"
+			w:wipe "c"
+			assert(os.remove(damage.files(place.wal, "wal")[2]))
+			assert.equal(version ~= "3.4" and term or nil, datadir.read(place).applied_term)
+			kept.keep(w, "a"):says "Waiting for an operator"
+			kept.keep(w, "b"):says "starting etcd"
+			kept.keep(w, "c"):says "waiting"
+			assert.matches("node a is further ahead", history.command(w, "b", 4, "recover", "--yes"))
+			history.command(w, "a", 0, "recover", "--cluster", "--yes")
+			w:converge "a b c"
+			w:must_get("b", "k", "newer")
+		end)
+	end
+end)
