@@ -13,6 +13,7 @@ describe("a former leader with uncommitted entries", function()
 	for _, version in ipairs { "3.4", "3.5", "3.6", "3.7" } do
 		world.it("yields to the commits of a member without its last segment #invariant, etcd " .. version, function(w)
 			w.policy.exec = ("{ %q }"):format(assert(cluster.binary(version)))
+			w.etcd.probe_timeout = "2"
 			kept.founded(w, "a b c")
 			local place = datadir.at(w:machine "a".data)
 			while not damage.files(place.wal, "wal")[2] do assert(damage.pad_wal(w:client "a")) end
