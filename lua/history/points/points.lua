@@ -290,9 +290,8 @@ end
 -- A clock that was ahead at the end of a cluster goes back only in a successor.
 local function add_later_doubts(history, range)
 	for _, later in ipairs(ranges.list(history)) do
-		local went_back = (later.uncertain or math.huge) < (range.uncertain or range.to.time)
-		if went_back and history.clusters[later.cluster_id].replaces[range.cluster_id] then
-			range.uncertain = later.uncertain
+		if later.uncertain and history.clusters[later.cluster_id].replaces[range.cluster_id] then
+			range.uncertain = math.min(range.uncertain or math.huge, later.uncertain)
 			table.move(later.steps, 1, #later.steps, #range.steps + 1, range.steps)
 		end
 	end

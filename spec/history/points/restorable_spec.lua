@@ -136,11 +136,12 @@ describe("in a random history", function()
 		assert(not failures[1], ("%d histories failed:\n%s"):format(#failures, table.concat(failures, "\n")))
 	end)
 
-	for when, rounds in pairs { ["at the start of"] = 0, ["only during"] = 3 } do
+	for when, case in pairs { ["at the start of"] = { 0, 86400 }, ["early in"] = { 3, 86400 }, ["late in"] = { 30, 1200 } } do
+		local rounds, skew = table.unpack(case)
 		it(("a restore from a replaced cluster warns if its clock went back %s the successor"):format(when), function()
 			local world = archive_history.new(1, function() end)
 			world:run(3)
-			world.skew, world.wrong_clocks = 86400, 1
+			world.skew, world.wrong_clocks = skew, 1
 			world:run(3)
 			local name = world.newest
 			if rounds == 0 then world.skew = 0 end
