@@ -56,11 +56,12 @@ function witnesses.doubts(state, cluster)
 	return record_of(state, cluster).doubted
 end
 
----Drops a supervisor's record, on a node that no longer has one to keep it current.
+---Drops the record of a node that has no supervisor to keep it current, unless it will lapse by itself.
 ---@param state State
 function witnesses.forget(state)
 	local record = state:recall(STATE_KEY)
-	if type(record) ~= "table" or not record.doubted then state:remember(STATE_KEY, nil) end
+	local lapses = type(record) == "table" and record.doubted and type(record.members) == "table" and next(record.members)
+	if not lapses then state:remember(STATE_KEY, nil) end
 end
 
 ---Records the standings of the current voters.
