@@ -143,7 +143,7 @@ describe("in a random history", function()
 			world:run(3)
 			world.skew, world.wrong_clocks = skew, 1
 			world:run(3)
-			local name = world.newest
+			local name, ended = world.newest, world.time
 			if rounds == 0 then world.skew = 0 end
 			world:succeed("restore", name)
 			world:run(rounds)
@@ -152,6 +152,7 @@ describe("in a random history", function()
 			world:pass(3 * 86400)
 			local history = world:history()
 			for _, write in ipairs(world.writes) do
+				if write.time > ended + skew / 2 then break end -- near or beyond the end of the old cluster's archive
 				check_time(world, history, tables.find(history.backups, "name", name), write.time + 3)
 			end
 		end)
