@@ -11,9 +11,9 @@ local report = {}
 ---@return string
 function report.beyond_wal(last, data)
 	if (data.applied or 0) <= last then return "" end
-	return ("; the database reaches index %d, so it is newer than any WAL with a lower %s")
-		:format(data.applied, data.applied_term and "index, or a term below " .. data.applied_term
-			or data.incomplete and "commit index" or "index")
+	local text = ("; the database reaches index %d, so it is newer than any log with a lower index"):format(data.applied)
+	if data.applied_term then return ("%s, or a term below %d"):format(text, data.applied_term) end
+	return text .. (data.incomplete and ". If only its commit index is lower, see the runbook damaged-data.md" or "")
 end
 
 local function row(name, progress, state)

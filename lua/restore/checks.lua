@@ -2,6 +2,7 @@
 -- logs a warning; it changes nothing but leases. The safety gate judges an automatic restore and a recovery besides.
 -- SPDX-License-Identifier: MIT
 local advice = require "restore.advice"
+local ancestry = require "history.timelines.ancestry"
 local clusters = require "facts.clusters"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
@@ -191,6 +192,11 @@ local function newer_node(job, f)
 	end
 	if not id or not revision then return nil, revision end
 	local node = old_data.furthest(job.run, f, id, job.scope and job.scope.nodes)
+	-- A successor may have no backup yet. Its raised revision tells it from an unrelated cluster.
+	local incomplete = clusters.newest_incomplete(f)
+	if incomplete and incomplete.revision > math.max(ancestry.STEP, node and node.revision or 0) then
+		id, node = incomplete.cluster_id, old_data.furthest(job.run, f, incomplete.cluster_id)
+	end
 	local newer = node and node.revision > revision and node.revision > old_data.equivalent(job.run, f, id, revision)
 	return newer and node or nil, revision, id
 end
@@ -227,19 +233,16 @@ end
 
 -- A survivor reports the end of its log once it has stopped. An intact one is named before a damaged one.
 local function no_survivor_ahead(job, f)
-	local own, damaged = f.recovery.progress, nil
+	local own, damaged, rival = f.recovery.progress, nil, nil
 	local logs = { own } ---@type (RaftProgress|Candidate)[]
 	for _, node in ipairs(not job.run.overrides.survivors and job.scope.nodes or {}) do
 		local order, member = (node.response or {}).order, (node.response or {}).stopped
 		if member and order and order.cluster_id == job.scope.cluster_id and not node.mine then
 			local other = { name = node.name, committed = member.committed, term = member.term,
 				last = math.max(member.index, member.committed), truncated = member.truncated, applied_term = member.applied_term }
-			if own.truncated and not own.applied_term and other.committed < own.committed and other.last > own.committed then
-				warn(job, ("node %s has uncommitted entries after index %d, which this recovery leaves out. Only the lost part "
-					.. "of this node's WAL could show whether they were acknowledged"):format(node.name, own.committed))
-			end
 			if not member.damaged then
 				table.insert(logs, other)
+				rival = ranking.is_undecidable(own, other) and other or rival
 			elseif ranking.compare(own, other) == "behind" then
 				damaged = other
 			else
@@ -248,7 +251,11 @@ local function no_survivor_ahead(job, f)
 		end
 	end
 	local best = ranking.newest(logs)[1]
-	if best ~= own then
+	if best == own and rival or ranking.is_undecidable(best, own) then
+		return ("this node and node %s may each have acknowledged writes that the other lacks, and etcd 3.4 does not record "
+			.. 'enough to tell. Choose by "The data is incomplete" in docs/runbooks/damaged-data.md, and pass `--override '
+			.. "survivors` on that node"):format((best == own and rival or best).name)
+	elseif best ~= own then
 		return ("node %s is further ahead (its log ends at index %d, term %d); run `%s` on that node to lose fewer writes. "
 			.. "Only if it cannot recover, add `--override survivors` here"):format(best.name, best.last, best.term,
 			command(job, {}))
@@ -270,8 +277,9 @@ local function newer_writes(job, f)
 	local data, node, revision = f.data_dir, newer_node(job, f)
 	local own = data.state == "damaged" and database.revision(job.run.place.database)
 		or data.state == "member" and node and node.revision
+	local holder = data.state == "member" and node and node.name ~= f.me.name and " on node " .. node.name or ""
 	return own and revision and own > revision
-		and ("the old data is at revision %d, but the restored data ends at revision %d"):format(own, revision)
+		and ("the old data%s is at revision %d, but the restored data ends at revision %d"):format(holder, own, revision)
 end
 
 local function aside_allowed(job, f)

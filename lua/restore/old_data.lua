@@ -1,6 +1,7 @@
 -- Finds out how far the reachable nodes have come in the cluster that a restore replaces.
 -- SPDX-License-Identifier: MIT
 local ancestry = require "history.timelines.ancestry"
+local clusters = require "facts.clusters"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
 local origin = require "standing.origin"
@@ -48,9 +49,8 @@ function old_data.furthest(run, f, cluster_id, nodes)
 	end
 	consider(f.me.name, holds(f, cluster_id) and own_revision(run, f))
 	for _, probe in pairs(f.probes) do
-		-- Incomplete data counts in any cluster, since it may be that of a successor that has no backup yet.
-		consider(probe.name or probe.key, probe.incomplete and probe.incomplete.revision
-			or probe.cluster_id == cluster_id and (probe.revision or survivors.progress(run, probe).revision))
+		consider(probe.name or probe.key,
+			clusters.of_data(probe) == cluster_id and (probe.revision or survivors.progress(run, probe).revision))
 	end
 	for _, node in ipairs(nodes or {}) do
 		local order, stopped = (node.response or {}).order, (node.response or {}).stopped

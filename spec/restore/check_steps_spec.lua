@@ -106,7 +106,7 @@ local function exec() job.run.policy.exec = { "etcd" } end
 local function large_database() b.mine, host.size = true, 501 end
 local function down() f.probes["i-b"] = build.probe("b", "refused") end
 local function incomplete()
-	f.probes["i-b"] = build.probe("b", "refused", { incomplete = { cluster_id = "8", revision = REVISION + 1 } })
+	f.probes["i-b"] = build.probe("b", "refused", { incomplete = { cluster_id = "8", revision = 2000000000 } })
 end
 local function rejected() f.probes["i-b"] = build.probe("b", "unknown", { healthy = true, why = "denied" }) end
 
@@ -196,6 +196,8 @@ local LIMITS = {
 			function() f.successor = { id = build.CLUSTER, command = "rejoin" } end },
 	},
 	["node chosen"] = {
+		{ "ignores the incomplete data of an unrelated cluster", PASSES, incomplete,
+			function() f.probes["i-b"].incomplete.revision = REVISION + 1 end },
 		{ "refuses beside newer incomplete data of another cluster", refused "node b has newer data", incomplete },
 		{ "gives up newer writes with --aside", PASSES, running(build.CLUSTER, REVISION + 1), option "aside" },
 		{ "ignores the revision of another cluster", PASSES, running("8", REVISION + 1) },
@@ -207,6 +209,8 @@ local LIMITS = {
 		{ "warns of the newer writes that a member sets aside", "^warn: .*revision 101", option "aside",
 			function() f.data_dir.state, host.furthest = "member", { name = "a", revision = REVISION + 1 } end },
 		{ "warns of newer incomplete data with --aside", "^warn: node b has newer data", incomplete, option "aside" },
+		{ "names the node that has those writes", "old data on node b is at", incomplete, option "aside",
+			function() f.data_dir = { state = "member" } end },
 		{ "accepts a running member of the new cluster", PASSES, running(NEW) },
 		{ "leaves the version to a replay", PASSES, newer_backup, function() job.staged.point = {} end },
 	},
@@ -271,8 +275,10 @@ local LIMITS = {
 		{ "refuses a later term without further commits", refused "further ahead", stopped { term = 3 } },
 		{ "refuses a longer log without further commits", refused "b is further ahead.*index 61", stopped { index = 61 } },
 		{ "refuses further commits of a truncated WAL", refused "b is further ahead",
+			stopped { term = 1, index = 40, committed = 55, truncated = true, applied_term = 3 } },
+		{ "leaves a truncated WAL without a term to the operator", refused "node b may each",
 			stopped { term = 1, index = 40, committed = 55, truncated = true } },
-		{ "only warns of uncommitted entries beyond its own truncated WAL", "^warn: node b has uncommitted",
+		{ "does so for its own truncated WAL too", refused "node b may each",
 			stopped { term = 3, index = 80 },
 			function() build.with(f.recovery.progress, { committed = 70, truncated = true }) end },
 		{ "accepts an equal log", PASSES, stopped { index = 60 } },

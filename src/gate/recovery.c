@@ -131,6 +131,13 @@ static bool not_behind(
 	double last = counts && own->last > own->committed ? own->last : own->committed;
 	double ceiling = own->revision > v->recovery.ceiling ? own->revision : v->recovery.ceiling;
 
+	if (other->committed > last && other->applied_term < 0 && own->last > other->committed)
+		return rule_no(why,
+		    "this node and node %s may each have acknowledged writes that the other lacks, "
+		    "and etcd 3.4 does not record enough to tell. Choose by \"The data is "
+		    "incomplete\" in docs/runbooks/damaged-data.md, and pass `--override "
+		    "survivors` on that node",
+		    p->key);
 	if (other->committed > last)
 		return rule_no(why,
 		    "node %s is further ahead (commit index %.0f, this node %.0f); run "

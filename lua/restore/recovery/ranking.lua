@@ -53,6 +53,15 @@ function ranking.compare(log, other)
 	return orders.within(theirs, own) and "level" or "behind"
 end
 
+---Returns whether a truncated log has more commits than a longer one, and no term that shows if that one is valid.
+---@param log RaftProgress
+---@param longer RaftProgress
+---@return boolean?
+function ranking.is_undecidable(log, longer)
+	return log.truncated and not log.applied_term and longer.committed < log.committed
+		and (longer.last or 0) > log.committed
+end
+
 local function unbeaten(logs, is_behind)
 	return tables.filter(logs, function(log)
 		return not tables.any(logs, function(other) return is_behind(log, other) end)

@@ -25,20 +25,29 @@ describe("a former leader with uncommitted entries", function()
 			end
 			for _, put in ipairs(puts) do put:join() end
 			w:kill "b"
-			kept.keep(w, "a")
+			local service = kept.keep(w, "a")
 			kept.keep(w, "c")
 			w:must_put("a", "k", "newer")
 			local term = math.tointeger(tonumber(cluster.status(w:client "a").raftTerm))
 			w:kill "c" -- first, or a would hand its leadership over in a new term
 			w:stop "a"
 			w:wipe "c"
+			local logged_term = service:log():match ".*elected leader %x+ at term (%d+)"
 			assert(os.remove(damage.files(place.wal, "wal")[2]))
 			assert.equal(version ~= "3.4" and term or nil, datadir.read(place).applied_term)
 			kept.keep(w, "a"):says "Waiting for an operator"
 			kept.keep(w, "b"):says "starting etcd"
 			kept.keep(w, "c"):says "waiting"
-			assert.matches("node a is further ahead", history.command(w, "b", 4, "recover", "--yes"))
-			history.command(w, "a", 0, "recover", "--cluster", "--yes")
+			local refusal = history.command(w, "b", 4, "recover", "--yes")
+			if version == "3.4" then
+				assert.matches("node a may each have", refusal)
+				assert.matches("node b may each have", history.command(w, "a", 4, "recover", "--cluster", "--yes"))
+				assert.is_true(datadir.extent(datadir.at(w:machine "b".data)).term < tonumber(logged_term))
+				history.command(w, "a", 0, "recover", "--cluster", "--yes", "--override", "survivors")
+			else
+				assert.matches("node a is further ahead", refusal)
+				history.command(w, "a", 0, "recover", "--cluster", "--yes")
+			end
 			w:converge "a b c"
 			w:must_get("b", "k", "newer")
 		end)
