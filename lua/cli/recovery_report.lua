@@ -13,7 +13,8 @@ function report.beyond_wal(last, data)
 	if (data.applied or 0) <= last then return "" end
 	local text = ("; the database reaches index %d, so it is newer than any log with a lower index"):format(data.applied)
 	if data.applied_term then return ("%s, or a term below %d"):format(text, data.applied_term) end
-	return text .. (data.incomplete and ". If only its commit index is lower, see the runbook damaged-data.md" or "")
+	if not data.incomplete then return text end
+	return text .. ". If another log is longer but has a lower commit index, see the runbook damaged-data.md"
 end
 
 local function row(name, progress, state)

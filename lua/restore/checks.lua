@@ -254,7 +254,7 @@ local function no_survivor_ahead(job, f)
 	if best == own and rival or ranking.is_undecidable(best, own) then
 		return ("this node and node %s may each have acknowledged writes that the other lacks, and etcd 3.4 does not record "
 			.. 'enough to tell. Choose by "The data is incomplete" in docs/runbooks/damaged-data.md, and pass `--override '
-			.. "survivors` on that node"):format((best == own and rival or best).name)
+			.. "survivors` on the chosen node"):format((best == own and rival or best).name)
 	elseif best ~= own then
 		return ("node %s is further ahead (its log ends at index %d, term %d); run `%s` on that node to lose fewer writes. "
 			.. "Only if it cannot recover, add `--override survivors` here"):format(best.name, best.last, best.term,

@@ -136,7 +136,7 @@ static bool not_behind(
 		    "this node and node %s may each have acknowledged writes that the other lacks, "
 		    "and etcd 3.4 does not record enough to tell. Choose by \"The data is "
 		    "incomplete\" in docs/runbooks/damaged-data.md, and pass `--override "
-		    "survivors` on that node",
+		    "survivors` on the chosen node",
 		    p->key);
 	if (other->committed > last)
 		return rule_no(why,

@@ -32,7 +32,7 @@ describe("a former leader with uncommitted entries", function()
 			w:kill "c" -- first, or a would hand its leadership over in a new term
 			w:stop "a"
 			w:wipe "c"
-			local logged_term = service:log():match ".*elected leader %x+ at term (%d+)"
+			local logged_term = service:log():match ".*ed leader [%w ]+ at term (%d+)" -- elected or changed
 			assert(os.remove(damage.files(place.wal, "wal")[2]))
 			assert.equal(version ~= "3.4" and term or nil, datadir.read(place).applied_term)
 			kept.keep(w, "a"):says "Waiting for an operator"
