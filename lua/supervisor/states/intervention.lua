@@ -77,7 +77,7 @@ end
 -- restore or recover without its writes. Returns the server, if one is still needed.
 local function report_incomplete(node, server)
 	local run, f = node.services.run, node.services.history.facts
-	local data = run and f and f.me.peer_urls[1] and datadir.read(run.place)
+	local data = run and run.place and f and f.me.peer_urls[1] and datadir.read(run.place)
 	local member = data and data.incomplete and stopped_member(run.place)
 	if not member or member.damaged then
 		if server then server:close() end
