@@ -55,6 +55,7 @@ describe("commands", function()
 		["etcd.storage.state"] = { open = function(_, o)
 			local state = closing "state"
 			function state.remember() end
+			function state.recall() end
 			state.readonly = o and o.readonly
 			return note(state.readonly and "watch" or "lock", state)
 		end },

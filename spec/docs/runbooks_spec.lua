@@ -8,7 +8,7 @@ local yaml = require "core.yaml"
 
 local PAGES = {
 	{ path = "docs/runbooks/node-will-not-join.md", messages = 16 },
-	{ path = "docs/runbooks/recover-refused.md", messages = 40 },
+	{ path = "docs/runbooks/recover-refused.md", messages = 41 },
 	{ path = "docs/reference/backup-and-restore.md", messages = 8 },
 }
 
