@@ -90,7 +90,7 @@ describe("database", function()
 		for name, buckets in pairs { ["no buckets"] = {}, ["other buckets"] = { { "alarm", inline {}, true } } } do
 			it("is read as empty by every function if it has " .. name, function()
 				assert(fs.write(path, meta(0, 2, 0) .. meta(1, 2, 1) .. leaf_page(2, buckets)))
-				assert.same({ applied = 0, auth_enabled = false, blank = true, compacting = false, each = true,
+				assert.same({ applied = 0, applied_term = 0, auth_enabled = false, blank = true, compacting = false, each = true,
 					has_member = false, is_absent = false, keys = {}, members = {}, removed = false, size = 9 * PAGE,
 					unopenable = false, user = false, written = false }, database_calls.all(path))
 				assert.equal("nil", tostring(database.revision(path)))
