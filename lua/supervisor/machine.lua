@@ -3,6 +3,7 @@
 -- Each state has one worker task. Its return values are the next event, and a change of state cancels it.
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
+local incomplete_report = require "supervisor.incomplete_report"
 local observe = require "reconcile.observe.observe"
 
 ---@class SupervisorState
@@ -55,6 +56,7 @@ local function interrupt(node, state)
 	if node.worker then node.worker:cancel() end
 	node.jobs:cancel()
 	if state ~= "start" and state ~= "run" then node.jobs:call "stop" end
+	if state ~= "boot" and state ~= "person" then incomplete_report.close(node) end
 	if node.services.run then observe.stop(node.services.run) end
 end
 

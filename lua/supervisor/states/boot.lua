@@ -8,6 +8,7 @@ local discovery = require "reconcile.observe.discovery"
 local exit = require "reconcile.exit"
 local facts = require "facts.clusters"
 local follower = require "restore.order.follower"
+local incomplete_report = require "supervisor.incomplete_report"
 local intervention = require "supervisor.states.intervention"
 local last_good = require "supervisor.last_good"
 local lost_access = require "report.lost_access"
@@ -148,10 +149,12 @@ function boot.work(node)
 	while true do
 		local began = task.now()
 		run.deadline = began + runs.LONG_PASS_TIMEOUT
+		incomplete_report.refresh(node)
 		local turn, message, code = reconcile.next(run)
 		if code == "usage" and services.policy.plaintext then return "plaintext", message end
 		if not turn then return "failed", message end
 		services.history:pass(turn, began)
+		incomplete_report.update(node, turn.facts.data_dir)
 		if services.state_dir:check() then return "retry" end
 		node.endpoints:publish(node)
 		if follower.must_stop(run, turn.facts) then return "order" end

@@ -1,18 +1,14 @@
 -- intervention.lua - the state "person": waits for an operator to fix a problem that retrying cannot.
 -- SPDX-License-Identifier: MIT
-local datadir = require "etcd.storage.datadir"
-local etcd = require "core.etcd"
 local fs = require "core.fs"
-local json = require "core.json"
 local log = require "core.log"
 local task = require "core.task"
 local etcd_version = require "etcd.version"
+local incomplete_report = require "supervisor.incomplete_report"
 local lost_access = require "report.lost_access"
 local machine = require "supervisor.machine"
 local ordered = require "supervisor.states.ordered"
-local rollcall = require "reconcile.observe.rollcall"
 local stop = require "supervisor.states.stop"
-local stopped_member = require "restore.order.stopped_member"
 local tasks = require "util.task"
 
 local intervention = {}
@@ -73,41 +69,18 @@ function intervention.request(node, message, fixed)
 	if node.services.etcd.child then stop.etcd(node, exit) else exit() end
 end
 
--- Serves the revision of incomplete data on the peer port. The other nodes would otherwise take this one for lost, and
--- restore or recover without its writes. Returns the server, if one is still needed.
-local function report_incomplete(node, server)
-	local run, f = node.services.run, node.services.history.facts
-	local data = run and run.place and f and f.me.peer_urls[1] and datadir.read(run.place)
-	local member = data and data.incomplete and stopped_member(run.place)
-	if not member or member.damaged then
-		if server then server:close() end
-		return nil
-	end
-	local message
-	if not server then server, message = rollcall.listen(run, f, {}) end
-	if node.once("incomplete port", message) then
-		log.warn(("%s. The other nodes cannot see that this one has data"):format(message))
-	end
-	local body = json.encode { data = "incomplete", cluster_id = etcd.hex(data.cluster_id), revision = member.revision,
-		committed = member.truncated and member.committed, applied_term = member.applied_term }
-	if server then server:set("/bootstrap", body) end
-	return server
-end
-
 ---@param node Supervisor
 ---@param fixed (fun(): boolean?)?
 ---@return string event
 function intervention.work(node, fixed)
 	local path = node.services.policy.path
-	local before, server = fingerprint(path), nil
-	local _ <close> = setmetatable({}, { __close = function()
-		if server then server:close() end
-	end })
+	local before = fingerprint(path)
 	local function await_fix()
+		incomplete_report.update(node)
 		repeat
-			server = report_incomplete(node, server)
 			task.sleep(CHECK_INTERVAL)
 			if node.services.history.facts then node.jobs:call("idle", node.services.history.facts) end
+			incomplete_report.update(node)
 			node.endpoints:publish(node)
 		until fingerprint(path) ~= before or fixed and fixed()
 		return "fixed"

@@ -4,6 +4,7 @@ local assert = require "luassert"
 local damage = require "spec.integration.damage"
 local datadir = require "etcd.storage.datadir"
 local history = require "spec.integration.history"
+local http = require "core.http"
 local json = require "core.json"
 local kept = require "spec.integration.kept"
 local world = require "spec.integration.world"
@@ -65,6 +66,35 @@ describe("a member without its last WAL segment", function()
 		history.command(w, "a", 0, "recover", "--cluster", "--yes")
 		w:converge "a b"
 		w:must_get("b", "k", "newer")
+	end)
+
+	world.it("is reported while a repair waits and across a reload, until it is repaired #invariant", function(w)
+		kept.founded(w, "a b c")
+		local place = datadir.at(w:machine "a".data)
+		while not damage.files(place.wal, "wal")[2] do assert(damage.pad_wal(w:client "a")) end
+		w:must_put("a", "key", "value")
+		kept.stop_all(w, "a b c")
+		assert(os.remove(damage.files(place.wal, "wal")[2]))
+		local run = kept.keep(w, "a", { keep = "{ interval = 0.5, repair = true }" })
+		local function is_reported_until_wait(count)
+			world.wait(function()
+				local response = assert(http.request { url = ("http://%s:2380/bootstrap"):format(w:address "a") })
+				assert.equal("incomplete", json.decode(response.body).data)
+				return select(2, run:log():gsub("Waiting for an operator", "")) == count
+			end, 60, "a waits for an operator")
+		end
+		run:says "repair the local member"
+		is_reported_until_wait(1)
+		run:kill "HUP"
+		is_reported_until_wait(2)
+
+		kept.keep(w, "b")
+		kept.keep(w, "c")
+		run:kill "HUP"
+		run:says "rejoins as a new member"
+		w:converge "a b c"
+		w:must_get("a", "key", "value")
+		assert.not_matches("in use", run:log())
 	end)
 end)
 
