@@ -29,14 +29,18 @@ local REPEAT_AFTER = 30 -- seconds
 ---@param views {node: string, output: string}[]
 ---@return string?
 function operator.furthest(views)
-	local function applied(view) return tonumber(view.output:match "\nWAL [^\n]*database reaches index (%d+)") end
-	local best, name, floor = -1, nil, 0
-	for _, view in ipairs(views) do floor = math.max(floor, applied(view) or 0) end
+	local logs = {}
 	for _, view in ipairs(views) do
-		local index, term = view.output:match "\nWAL +last index (%d+), term (%d+)"
-		index = applied(view) or tonumber(index)
-		local progress = index and index >= floor and (tonumber(term) << 32) + index or -1
-		if progress > best then best, name = progress, view.node end
+		local index, term, rest = view.output:match "\nWAL +last index (%d+), term (%d+)([^\n]*)"
+		local applied, applied_term = (rest or ""):match "reaches index (%d+)", (rest or ""):match "term below (%d+)"
+		logs[#logs + 1] = index and { node = view.node, index = tonumber(applied or index), applied = tonumber(applied),
+			term = tonumber(applied_term or term) }
+	end
+	local best, name, floor = -1, nil, 0
+	for _, log in ipairs(logs) do floor = math.max(floor, log.applied or 0) end
+	for _, log in ipairs(logs) do
+		local progress = log.index >= floor and (log.term << 32) + log.index or -1
+		if progress > best then best, name = progress, log.node end
 	end
 	return name
 end
