@@ -128,8 +128,9 @@ local function machine(says)
 	-- Waits until the state comes, again where it was waited for before.
 	local last = 0
 	function m.comes_to(state)
+		local deadline = task.now() + 60
 		repeat
-			local deadline = task.now() + 60
+			assert(task.now() < deadline, "the supervisor never reaches the state " .. state)
 			while not m.states[last + 1] do
 				assert(task.now() < deadline, "no state follows " .. table.concat(m.states, " "))
 				task.sleep(0.001)

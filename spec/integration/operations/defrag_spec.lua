@@ -117,9 +117,10 @@ local function full_secure_cluster(w)
 	}
 end
 
--- Masks member names and IDs, sizes and times.
+-- Masks member names and IDs, sizes and times. Any number of members may raise the alarm.
 local function shape(output)
-	return (output:gsub("%S+ %(%x+%)", "MEMBER"):gsub("[%d.]+ %a?B", "SIZE"):gsub("%d[%d.]*", "N"))
+	output = output:gsub("%S+ %(%x+%)", "MEMBER"):gsub("MEMBER, ", "")
+	return (output:gsub("[%d.]+ %a?B", "SIZE"):gsub("%d[%d.]*", "N"))
 end
 
 describe("the defrag command", function()
