@@ -363,9 +363,9 @@ function comparison.hashes_differ(run, cluster)
 	return of_members(recorded_hashes(run), cluster) ~= nil
 end
 
--- Returns those too that are behind the database of the stopped local member.
-local function doubted_by_disk(run, f)
-	local data, doubted = f.data_dir, doubted_members(run, f)
+-- Adds the members that are behind the database of the stopped local member.
+local function doubted_by_disk(run, f, doubted)
+	local data = f.data_dir
 	local revision = data.applied and database.revision(run.place.database)
 	for _, probe in ipairs(revision and voter_probes(f) or {}) do
 		if probe.applied >= data.applied and probe.revision < revision then doubted[probe.member_id] = true end
@@ -373,13 +373,14 @@ local function doubted_by_disk(run, f)
 	return doubted
 end
 
----Begins a record if other members may lack writes that the local one has. Once it stops, new writes would hide that.
+---Begins a record if another member lacks writes that the local one has. Once it stops, new writes would hide that.
 ---@param run Run
 ---@param f Facts  with a cluster
 function comparison.save_doubts(run, f)
-	if members_behind(run, f.cluster)[f.data_dir.member_id] then return end
-	local doubted = (f.me.running and doubted_members or doubted_by_disk)(run, f)
-	if not next(doubted) or witnesses.recorded(run.state, f.cluster) then return end
+	local own, doubted = f.data_dir.member_id, members_behind(run, f.cluster)
+	if not f.me.running then doubted_by_disk(run, f, doubted) end
+	if not next(doubted) or doubted[own] or witnesses.recorded(run.state, f.cluster) then return end
+	for id in pairs(doubted_members(run, f)) do doubted[id] = id ~= own or nil end
 	witnesses.record(run.state, f.cluster, witnesses.presumed(run.state, f, doubted), nil, doubted)
 	run.state:save()
 end
@@ -390,7 +391,8 @@ end
 ---@return boolean
 function comparison.may_be_copied(run, f)
 	local data = f.data_dir
-	local standings = witnesses.recorded(run.state, f.cluster) or witnesses.presumed(run.state, f, doubted_by_disk(run, f))
+	local standings = witnesses.recorded(run.state, f.cluster)
+		or witnesses.presumed(run.state, f, doubted_by_disk(run, f, doubted_members(run, f)))
 	local others = tables.filter(witnesses_in(f.cluster, standings), function(one) return one.id ~= data.member_id end)
 	return #others < clusters.majority(#clusters.voters(f.cluster))
 end

@@ -232,6 +232,19 @@ describe("comparison", function()
 		assert.is_nil(witnesses.recorded(run.state, f.cluster))
 	end)
 
+	it("records doubts only if a member is seen to be behind, and never of the local one", function()
+		local function doubts()
+			local f = observe()
+			comparison.hashes(run, f)
+			comparison.save_doubts(run, f)
+			return witnesses.doubts(run.state, f.cluster)
+		end
+		members.a.hash, members.b.applied, members.b.revision = 99, 1000, 100 -- too far apart to compare revisions
+		assert.is_nil(doubts())
+		members.c.revision = 4
+		assert.same({ [build.id "b"] = true, [build.id "c"] = true }, doubts())
+	end)
+
 	local function observe_without_a(own)
 		local f = build.seen(build.voters("bc", "abc"))
 		f.data_dir.member_id = build.id(own or "b")
