@@ -8,6 +8,7 @@ local log = require "core.log"
 local task = require "core.task"
 local backoff = require "util.backoff"
 local clusters = require "facts.clusters"
+local follower = require "restore.order.follower"
 local job = require "supervisor.job"
 local observe = require "reconcile.observe.observe"
 local pending_launch = require "launch.pending"
@@ -165,6 +166,7 @@ function repair:await_turn(run)
 		local request = self:request_for(f)
 		local operation = request and self:permitted(run, f, request) and self:lock(f, request)
 		local waits = request and not operation and not self.refused and not request.unanimous -- etcd's next start retries
+		if waits and follower.learn(run, f) then return false end -- the issuer of an order waits for this node
 		return waits and self.services.policy.interval, operation, request
 	end)
 end

@@ -16,6 +16,7 @@ describe("the repair job", function()
 			["reconcile.observe.reprobe"] = function() return f end,
 			["reconcile.runs"] = { observing = function() return setmetatable({}, { __close = function() end }) end },
 			["reconcile.observe.observe"] = { look = function() return f end },
+			["restore.order.follower"] = { learn = function() return model.ordered end },
 			["operations.repair"] = {
 				needed = function()
 					return model.cause and { cause = model.cause, reason = "it is wrong", irreversible = model.irreversible }
@@ -113,6 +114,16 @@ describe("the repair job", function()
 		assert.is_true(crash "data")
 		assert.same({}, job:prepare(f))
 		assert.equal(1, model.moves)
+	end)
+
+	it("stops waiting for quorum once an order concerns the node", function()
+		model.decision, f.cluster = "wait", nil
+		crash "data"
+		assert.matches("the rule says so", job:prepare(f).obstacle)
+		model.ordered = true
+		crash "data"
+		assert.same({}, job:prepare(f))
+		assert.equal(0, model.moves)
 	end)
 
 	it("ends a rolling restart whose start finds damage, since that holds the lock", function()
