@@ -25,7 +25,7 @@ local task = require "core.task"
 local replacement = {}
 
 local FILE = "/replacing"
-local POLL_INTERVAL, STORE_TIMEOUT, START_TIME, RESUMABLE = 0.5, 10, 60, 86400 -- seconds
+local POLL_INTERVAL, STORE_TIMEOUT, START_TIME, RESUMABLE, SLOW_JOIN = 0.5, 10, 60, 86400, 20 -- seconds
 local STATUS = { refused = exit.REFUSED, timeout = exit.TIMEOUT, failed = exit.FAILED }
 
 -- Returns the arguments that make a command the same as an earlier one. Releases share this text through the file.
@@ -169,10 +169,13 @@ end
 ---@param id Id
 ---@return integer status
 function replacement.await(policy, options, id)
-	local last
+	local last, slow_at = nil, task.now() + SLOW_JOIN
 	local ok, timeout = replacement.poll(policy, options, function(f, run)
 		local reason = outstanding(run, f, id)
 		if reason and reason ~= last then log.info(("waiting for cluster %s: %s"):format(etcd.hex(id), reason)) end
+		if reason and task.now() > slow_at and run.once("slow join", true) then
+			log.info "if a node does not join, `etcd-bootstrap diagnose` on that node shows why"
+		end
 		last = reason
 		return not reason
 	end, STORE_TIMEOUT)

@@ -36,7 +36,7 @@ end
 
 -- The same for one that responds without quorum, such as on a returning node. The safety gate, which needs no record
 -- of earlier recoveries, has refused `recover` beside any other.
----@param other Cluster?
+---@param other {id: Id, quorum: boolean?}?
 local function is_stale(f, known, cluster_id, other)
 	if not other or other.quorum or etcd.hex(other.id) == cluster_id then return false end
 	return f.recovery ~= nil or has_replaced(f, known, cluster_id, etcd.hex(other.id))
@@ -90,6 +90,7 @@ end
 local function examine(run, f, node, known, cluster_id)
 	local probe = clusters.probe_at(f, node.peer_url)
 	local other = not f.cluster and probe and probe.cluster_id and tables.find(f.clusters, "id", probe.cluster_id) or nil
+	if probe and probe.incomplete and not f.cluster then other = { id = probe.incomplete.cluster_id } end
 	if node.mine then
 		node.state = f.data_dir.state == "empty" and "empty" or f.me.running and "running" or "stopped"
 	elseif is_stale(f, known, cluster_id, other) then

@@ -60,6 +60,17 @@ describe("an order", function()
 		assert.same({ false, "stopped" }, { c.voter, c.state }, "c would be waited for")
 	end)
 
+	it("does not wait for incomplete data of a cluster that is known to be older", function()
+		local f = facts(CURRENT, nil, build.probe("c", "refused", { incomplete = { cluster_id = STALE, revision = 5 } }))
+		local function standing()
+			local c = tables.find(scope.of(run, f).nodes, "name", "c")
+			return { c.voter, c.state }
+		end
+		assert.same({ true, "unreachable" }, standing())
+		f.ancestry = { [CURRENT] = { STALE } }
+		assert.same({ false, "stopped" }, standing())
+	end)
+
 	it("is refused beside an older cluster that has served since, until an operator gives that up", function()
 		local f = facts(CURRENT, build.probe("b", "refused"), running("c", STALE))
 		f.ancestry, history.files = { [CURRENT] = { STALE } }, { "1-2.fork" }
