@@ -181,6 +181,13 @@ local function time_settled(job, f)
 		:format(math.ceil(late + interval + UPLOAD_TIME - f.now))
 end
 
+---@return OldData?
+local function newer_in(job, f, id, revision)
+	local node = old_data.furthest(job.run, f, id, job.scope and job.scope.nodes)
+	local newer = node and node.revision > revision and node.revision > old_data.equivalent(job.run, f, id, revision)
+	return newer and node or nil
+end
+
 -- Returns the node that has clients' writes beyond what is restored, the revision of that, and the node's cluster.
 ---@return OldData?, integer?, Id?
 local function newer_node(job, f)
@@ -191,14 +198,13 @@ local function newer_node(job, f)
 		id = backup and etcd.decimal(backup.cluster_id)
 	end
 	if not id or not revision then return nil, revision end
-	local node = old_data.furthest(job.run, f, id, job.scope and job.scope.nodes)
+	local node, incomplete = newer_in(job, f, id, revision), clusters.newest_incomplete(f)
+	if not incomplete or incomplete.cluster_id == id then return node, revision, id end
 	-- A successor may have no backup yet. Its raised revision tells it from an unrelated cluster.
-	local incomplete = clusters.newest_incomplete(f)
-	if incomplete and incomplete.revision > math.max(ancestry.STEP, node and node.revision or 0) then
-		id, node = incomplete.cluster_id, old_data.furthest(job.run, f, incomplete.cluster_id)
-	end
-	local newer = node and node.revision > revision and node.revision > old_data.equivalent(job.run, f, id, revision)
-	return newer and node or nil, revision, id
+	local related = incomplete.revision > ancestry.STEP or backup and backup.cluster_id == etcd.hex(incomplete.cluster_id)
+	local other = related and newer_in(job, f, incomplete.cluster_id, revision)
+	if other and other.revision > (node and node.revision or 0) then return other, revision, incomplete.cluster_id end
+	return node, revision, id
 end
 
 -- Returns the arguments that name what `latest` stands for.

@@ -13,6 +13,7 @@ local unfinished_restore = {}
 ---@class UnfinishedRestore
 ---@field here boolean  this node has the restored data
 ---@field certain boolean  too many nodes show other data, or none; otherwise the restored ones may just be stopped
+---@field recoverable boolean?  it would replace incomplete data, whose writes only a recovery may keep
 ---@field detail string
 ---@field advice string
 
@@ -37,16 +38,19 @@ local function is_older(history, cluster, id, revision)
 	return revision and revision < cluster.first_revision - ancestry.STEP // 2
 end
 
--- Returns the listed nodes' names by their data: "restored", "old", "empty", "other" or "unknown".
+-- Returns the listed nodes' names by their data: "restored", "old", "empty", "other" or "unknown". Without a quorum,
+-- "incomplete" has those of the old nodes that cannot start.
 local function sort_nodes(f, history, cluster)
-	local nodes = { restored = {}, old = {}, empty = {}, other = {}, unknown = {} }
+	local nodes = { restored = {}, old = {}, empty = {}, other = {}, unknown = {}, incomplete = {} }
 	for _, founder in ipairs(f.founding.list) do
 		local seen = founder.name == f.me.name and f.data_dir or clusters.probe_at(f, founder.peer_urls[1]) or {}
 		local kind = (seen.state == "empty" or seen.verdict == "waiting") and "empty" or "unknown"
-		if seen.cluster_id then
-			kind = etcd.hex(seen.cluster_id) == cluster.id and "restored"
-				or is_older(history, cluster, seen.cluster_id, seen.revision) and "old" or "other"
+		local data = seen.cluster_id and seen or seen.incomplete
+		if data then
+			kind = etcd.hex(data.cluster_id) == cluster.id and "restored"
+				or is_older(history, cluster, data.cluster_id, data.revision) and "old" or "other"
 		end
+		if kind == "old" and seen.incomplete and not f.cluster then table.insert(nodes.incomplete, founder.name) end
 		table.insert(nodes[kind], founder.name)
 	end
 	return nodes
@@ -86,6 +90,11 @@ local function advise(f, nodes, pending)
 		.. "service on every node"):format(all_refuse(f) and "" or "stop the service on every node, ",
 		nodes.unknown[1] and "each node where it has not been run" or table.concat(pending, ", "))
 	if not (nodes.old[1] or nodes.unknown[1]) then return text end
+	if nodes.incomplete[1] then
+		return ("the incomplete data on %s may have newer writes than the backup. To keep them, stop the service on the "
+			.. "restored nodes, and recover the old cluster as `etcd-bootstrap diagnose` on %s shows. To give them up and %s")
+			:format(table.concat(nodes.incomplete, ", "), nodes.incomplete[1], text)
+	end
 	return text .. ". The old data must be set aside for that, and its writes after the backup are then lost. If you need "
 		.. 'them, keep the old cluster instead, and start its stopped members; see "An unfinished restore" in the restore '
 		.. "guide"
@@ -109,6 +118,7 @@ local function examine(run, f, history, cluster)
 	if not pending[1] and not all_refuse(f, id) then return nil end
 	table.sort(pending)
 	return { here = f.data_dir.cluster_id == id, certain = #f.founding.list - #pending < majority,
+		recoverable = nodes.incomplete[1] and true,
 		detail = describe(run.policy, record, nodes, pending), advice = advise(f, nodes, pending) }
 end
 

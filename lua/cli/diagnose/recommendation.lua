@@ -304,7 +304,8 @@ function recommendation.add(run, f, d)
 		during_order(run, f, d)
 		if awaits_restore(f) then after_total_loss(run, f, d) end
 	end
-	if f.unfinished_restore then d.lost = nil end
+	local restore = f.unfinished_restore
+	if restore and (restore.here or not restore.recoverable) then d.lost = nil end
 	if d.lost then after_lost_quorum(run, f, d) end
 end
 

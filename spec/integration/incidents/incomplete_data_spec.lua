@@ -11,6 +11,19 @@ local world = require "spec.integration.world"
 
 local REFUSAL = "the data is incomplete: the WAL segment after"
 
+-- Leaves a with a write that the backup lacks, beside the empty node b.
+local function lose_segment_after_backup(w)
+	history.configure(w)
+	kept.founded(w, "a")
+	local place = datadir.at(w:machine "a".data)
+	history.back_up(w, "a", "saved")
+	while not damage.files(place.wal, "wal")[2] do assert(damage.pad_wal(w:client "a")) end
+	w:must_put("a", "k", "newer")
+	w:stop "a"
+	assert(os.remove(damage.files(place.wal, "wal")[2]))
+	w:list { "a", "b" }
+end
+
 describe("a member without its last WAL segment", function()
 	world.it("starts under no policy, and is recovered with every write #invariant", function(w)
 		kept.founded(w, "a")
@@ -40,15 +53,7 @@ describe("a member without its last WAL segment", function()
 	end)
 
 	world.it("keeps empty nodes from restoring an older backup, and is their advice #invariant", function(w)
-		history.configure(w)
-		kept.founded(w, "a")
-		local place = datadir.at(w:machine "a".data)
-		history.back_up(w, "a", "saved")
-		while not damage.files(place.wal, "wal")[2] do assert(damage.pad_wal(w:client "a")) end
-		w:must_put("a", "k", "newer")
-		w:stop "a"
-		assert(os.remove(damage.files(place.wal, "wal")[2]))
-		w:list { "a", "b" }
+		lose_segment_after_backup(w)
 		kept.keep(w, "a"):says "Waiting for an operator"
 
 		local refusal = history.command(w, "b", 4, "restore", "latest")
@@ -66,6 +71,23 @@ describe("a member without its last WAL segment", function()
 		history.command(w, "a", 0, "recover", "--cluster", "--yes")
 		w:converge "a b"
 		w:must_get("b", "k", "newer")
+	end)
+
+	world.it("is still the advice after a restore that could not compare it #invariant", function(w)
+		lose_segment_after_backup(w)
+		assert.matches("not compared with the backup: a", history.command(w, "b", 0, "restore", "latest"))
+		local _, diagnose = w:ends("a", { verb = "diagnose" })
+		assert.matches("\n    etcd%-bootstrap recover", diagnose:stdout())
+		assert.not_matches("start its stopped members", diagnose:stdout())
+
+		kept.keep(w, "a"):says "Waiting for an operator"
+		_, diagnose = w:ends("b", { verb = "diagnose" })
+		assert.matches("the incomplete data on a may have newer writes", diagnose:stdout())
+		assert.not_matches("\n    etcd%-bootstrap recover", diagnose:stdout())
+		assert.matches("node a has newer data", history.command(w, "b", 4, "restore", "latest"))
+		assert.matches("newer writes: the old data on node a", history.command(w, "b", 0, "restore", "latest", "--aside"))
+		history.command(w, "a", 0, "recover", "--yes")
+		w:must_get("a", "k", "newer")
 	end)
 
 	world.it("is reported while a repair waits and across a reload, until it is repaired #invariant", function(w)
