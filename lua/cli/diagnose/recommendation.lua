@@ -304,8 +304,8 @@ function recommendation.add(run, f, d)
 		during_order(run, f, d)
 		if awaits_restore(f) then after_total_loss(run, f, d) end
 	end
-	local restore = f.unfinished_restore
-	if restore and (restore.here or not restore.recoverable) then d.lost = nil end
+	local unfinished = f.unfinished_restore
+	if unfinished and (unfinished.here or not unfinished.recoverable) then d.lost = nil end
 	if d.lost then after_lost_quorum(run, f, d) end
 end
 
