@@ -25,7 +25,7 @@ static bool no_competitor(const struct view *v, struct why *why)
 		if (p->holds && p->holds != v->data.cluster &&
 		    !seen_replaces(v, v->data.cluster, p->holds))
 			return rule_no(why,
-			    "node %s runs another cluster, %" PRIx64
+			    "node %s belongs to another cluster, %" PRIx64
 			    ", which may have newer data; run `etcd-bootstrap recover` on that "
 			    "node instead, or stop the service there to recover from this node",
 			    p->key, p->holds);
