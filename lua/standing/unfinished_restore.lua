@@ -13,7 +13,7 @@ local unfinished_restore = {}
 ---@class UnfinishedRestore
 ---@field here boolean  this node has the restored data
 ---@field certain boolean  too many nodes show other data, or none; otherwise the restored ones may just be stopped
----@field recoverable boolean?  it would replace incomplete data, whose writes only a recovery may keep
+---@field recoverable boolean?  it would replace incomplete data, and no restored member is running
 ---@field detail string
 ---@field advice string
 
@@ -92,7 +92,7 @@ local function advise(f, nodes, pending)
 	if not (nodes.old[1] or nodes.unknown[1]) then return text end
 	if nodes.incomplete[1] then
 		return ("the incomplete data on %s may have newer writes than the backup. To keep them, stop the service on the "
-			.. "restored nodes, and recover the old cluster as `etcd-bootstrap diagnose` on %s shows. To give them up and %s")
+			.. "restored nodes, then run `etcd-bootstrap diagnose` on %s for the recovery command. To give them up and %s")
 			:format(table.concat(nodes.incomplete, ", "), nodes.incomplete[1], text)
 	end
 	return text .. ". The old data must be set aside for that, and its writes after the backup are then lost. If you need "
@@ -118,7 +118,7 @@ local function examine(run, f, history, cluster)
 	if not pending[1] and not all_refuse(f, id) then return nil end
 	table.sort(pending)
 	return { here = f.data_dir.cluster_id == id, certain = #f.founding.list - #pending < majority,
-		recoverable = nodes.incomplete[1] and true,
+		recoverable = nodes.incomplete[1] and not tables.find(f.clusters, "id", id), -- a recovery would prefer that cluster
 		detail = describe(run.policy, record, nodes, pending), advice = advise(f, nodes, pending) }
 end
 

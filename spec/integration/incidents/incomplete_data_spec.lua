@@ -86,6 +86,15 @@ describe("a member without its last WAL segment", function()
 		assert.not_matches("\n    etcd%-bootstrap recover", diagnose:stdout())
 		assert.matches("node a has newer data", history.command(w, "b", 4, "restore", "latest"))
 		assert.matches("newer writes: the old data on node a", history.command(w, "b", 0, "restore", "latest", "--aside"))
+
+		kept.keep(w, "b"):says "the restore on b is unfinished"
+		world.wait(function() return http.request { url = ("http://%s:2380/members"):format(w:address "b") } end, 30,
+			"the restored etcd responds")
+		diagnose = w:beside("a", "diagnose")
+		diagnose:exit()
+		assert.matches("stop the service on the restored nodes", diagnose:stdout())
+		assert.not_matches("\n    etcd%-bootstrap recover", diagnose:stdout())
+		w:stop "b"
 		history.command(w, "a", 0, "recover", "--yes")
 		w:must_get("a", "k", "newer")
 	end)
