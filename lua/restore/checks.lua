@@ -298,7 +298,7 @@ local function aside_allowed(job, f)
 	end
 	return ("%s holds data%s. If the cluster cannot be started again, or is to be rolled back, run `%s`. That moves the "
 		.. "data to member.aside-TIME, and every later write is lost"):format(data.path,
-		newer and ", and this restore would replace data with newer writes: " .. newer or "",
+		newer and ", and this restore would give up data with newer writes: " .. newer or "",
 		command(job, { with = { "--aside" } }))
 end
 

@@ -90,7 +90,7 @@ local function seen_from(f, peer, usable)
 	end
 	return with(f, { me = me, probes = probes, paused = false,
 		data_dir = { state = "member", why = "", cluster_id = id, member_id = peer.member_id or member.id },
-		recovery = with(f.recovery, { progress = peer.progress, corrupt = false,
+		recovery = with(f.recovery, { progress = peer.progress, corrupt = false, newer_original = false,
 			ceiling = peer.progress.revision or math.maxinteger }) })
 end
 

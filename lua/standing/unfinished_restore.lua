@@ -13,7 +13,7 @@ local unfinished_restore = {}
 ---@class UnfinishedRestore
 ---@field here boolean  this node has the restored data
 ---@field certain boolean  too many nodes show other data, or none; otherwise the restored ones may just be stopped
----@field recoverable boolean?  it would replace incomplete data, and no restored member is running
+---@field recoverable boolean?  it would replace incomplete data, and no restored member responds
 ---@field detail string
 ---@field advice string
 

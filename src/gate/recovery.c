@@ -22,13 +22,18 @@ static bool no_competitor(const struct view *v, struct why *why)
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
 
-		if (p->holds && p->holds != v->data.cluster &&
-		    !seen_replaces(v, v->data.cluster, p->holds))
-			return rule_no(why,
-			    "node %s belongs to another cluster, %" PRIx64
-			    ", which may have newer data; run `etcd-bootstrap recover` on that "
-			    "node instead, or stop the service there to recover from this node",
-			    p->key, p->holds);
+		if (!p->holds || p->holds == v->data.cluster ||
+		    seen_replaces(v, v->data.cluster, p->holds))
+			continue;
+		return rule_no(why,
+		    "node %s runs another cluster, %" PRIx64
+		    ", %s stop the service there to recover from this node",
+		    p->key, p->holds,
+		    p->verdict == FOUNDING
+			? "and has not had quorum in it, as after an unfinished restore; run "
+			  "`etcd-bootstrap diagnose` here, or"
+			: "which may have newer data; run `etcd-bootstrap recover` on that node "
+			  "instead, or");
 	}
 	return true;
 }
@@ -278,6 +283,12 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 		if (shares_data(v, q) && !not_behind(v, q, p->ordered ? " --cluster" : "", why))
 			return false;
 	}
+	if (v->recovery.newer_original)
+		return rule_no(why,
+		    "node %s is further ahead than the backup that was restored here. To keep its "
+		    "writes, stop the service on the restored nodes, and run `etcd-bootstrap "
+		    "diagnose` on %s. To give them up, pass `--override survivors`",
+		    v->recovery.newer_original, v->recovery.newer_original);
 	/* An order stops the running survivors, and then compares the ends of their logs. */
 	for (size_t i = 0; i < v->nprobes && !p->ordered; i++)
 		if (is_survivor(v, &v->probes[i]) && !has_commits(v, &v->probes[i], why))

@@ -436,6 +436,7 @@ static void read_recovery(struct reader *r, struct view *v)
 	v->recovery.competitor = field_text(r, "competitor");
 	v->recovery.preliminary = field_flag(r, "preliminary");
 	v->recovery.corrupt = field_flag(r, "corrupt");
+	v->recovery.newer_original = field_text(r, "newer_original");
 	v->recovery.forked = field_text(r, "forked");
 	v->recovery.alive = field_flag(r, "alive");
 	v->recovery.taken = field_texts(r, "taken");

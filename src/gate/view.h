@@ -284,6 +284,7 @@ struct view {
 		const char *backup;     /* the store's best one, or NULL */
 		double needed;          /* the revision that is as good as that */
 		const char *restore_command; /* for messages */
+		const char *newer_original;  /* a node ahead of the backup restored here, or NULL */
 		const char *forked;          /* the backup of the other side of a fork, or NULL */
 		bool alive;                  /* the cluster has answered through the store */
 		struct texts taken;          /* cluster IDs that the store or the marker knows */

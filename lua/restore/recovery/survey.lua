@@ -12,6 +12,7 @@ local known_members = require "reconcile.observe.known_members"
 local log = require "core.log"
 local marker = require "standing.marker"
 local observe = require "reconcile.observe.observe"
+local old_data = require "restore.old_data"
 local origin = require "standing.origin"
 local private = require "util.private"
 local quorum_log = require "standing.quorum_log"
@@ -37,6 +38,7 @@ local ROUTE = "/recovery"
 ---@field corrupt boolean?  a CORRUPT alarm names this node's member
 ---@field backup RivalBackup?
 ---@field forked string?  the newest backup of the other side of a fork
+---@field newer_original string?  a node whose data is newer than the `latest` that was restored here, and never served
 ---@field rolled_back RolledBack?
 ---@field alive boolean?  the cluster has answered through the store
 ---@field taken Id[]?  the cluster IDs that the store or the marker knows
@@ -98,6 +100,14 @@ local function taken_ids(run, f, history)
 	return check.sorted(ids)
 end
 
+-- Until it has had quorum, restored data is only the backup. Its log then has one entry for each member.
+local function newer_original(run, f, record)
+	if not (record and record.steps and record.parent and record.target) or record.target.revision then return nil end
+	if not record.peer_urls or f.recovery.progress.committed ~= #record.peer_urls then return nil end
+	local node = old_data.furthest(run, f, assert(etcd.decimal(record.parent)))
+	return node and node.revision > record.first_revision - record.steps * ancestry.STEP and node.name or nil
+end
+
 ---(waits) Adds what the store and this node's records show to facts that have `recovery` and the marker.
 ---@param run Run
 ---@param f Facts
@@ -107,6 +117,7 @@ function survey.history(run, f)
 		log.warn(("%s. A backup may have newer data than this node, but that cannot be checked"):format(problem))
 	end
 	f.recovery.backup, f.recovery.forked = survivors.backup(run, own)
+	f.recovery.newer_original = newer_original(run, f, (history.clusters[etcd.hex(own)] or {}).record)
 	f.forks = outlived(run, f, history)
 	f.recovery.rolled_back = rollback.of_cluster(history, etcd.hex(own), f.quorum_at)
 	f.recovery.taken = taken_ids(run, f, history)

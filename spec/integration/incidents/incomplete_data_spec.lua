@@ -11,17 +11,18 @@ local world = require "spec.integration.world"
 
 local REFUSAL = "the data is incomplete: the WAL segment after"
 
--- Leaves a with a write that the backup lacks, beside the empty node b.
+-- Leaves a with a write that the backup lacks, beside the empty node b. Returns the backup's name.
 local function lose_segment_after_backup(w)
 	history.configure(w)
 	kept.founded(w, "a")
 	local place = datadir.at(w:machine "a".data)
-	history.back_up(w, "a", "saved")
+	local name = history.back_up(w, "a", "saved")
 	while not damage.files(place.wal, "wal")[2] do assert(damage.pad_wal(w:client "a")) end
 	w:must_put("a", "k", "newer")
 	w:stop "a"
 	assert(os.remove(damage.files(place.wal, "wal")[2]))
 	w:list { "a", "b" }
+	return name
 end
 
 describe("a member without its last WAL segment", function()
@@ -94,9 +95,21 @@ describe("a member without its last WAL segment", function()
 		diagnose:exit()
 		assert.matches("stop the service on the restored nodes", diagnose:stdout())
 		assert.not_matches("\n    etcd%-bootstrap recover", diagnose:stdout())
+		assert.matches("has not had quorum.*stop the service there", history.command(w, "a", 4, "recover", "--yes"))
+		assert.matches("node a is further ahead", history.command(w, "b", 4, "recover", "--yes"))
 		w:stop "b"
+		assert.matches("node a is further ahead", history.command(w, "b", 4, "recover", "--yes"))
 		history.command(w, "a", 0, "recover", "--yes")
 		w:must_get("a", "k", "newer")
+	end)
+
+	world.it("does not block the recovery of a backup that was restored by name", function(w)
+		local name = lose_segment_after_backup(w)
+		kept.keep(w, "a"):says "Waiting for an operator"
+		history.command(w, "b", 0, "restore", name)
+		history.command(w, "b", 0, "recover", "--yes")
+		history.start(w, "b")
+		w:must_get("b", "k", "saved")
 	end)
 
 	world.it("is reported while a repair waits and across a reload, until it is repaired #invariant", function(w)
