@@ -102,6 +102,10 @@ describe("oracle", function()
 		end)
 	end
 
+	it("sends the operator to a restored member only if that has had quorum", function()
+		assert.same({ true, false }, { recovery.refers_to_restored(true), recovery.refers_to_restored(false) })
+	end)
+
 	it("recovers from the only survivor exactly if its data is sound and no backup is newer", function()
 		local harms, permitted = recovery.sources()
 		assert.same({}, harms)
@@ -109,7 +113,8 @@ describe("oracle", function()
 	end)
 
 	for rule, expected in pairs {
-		survivors = { ["a backed-up write is lost"] = true, ["corrupt data"] = true },
+		survivors = { ["a backed-up write is lost"] = true, ["corrupt data"] = true,
+			["an old member's write is lost"] = true },
 		recovery = { ["an empty cluster"] = true },
 	} do
 		it("recovers from the wrong data without " .. rule, function()

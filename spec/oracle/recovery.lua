@@ -133,12 +133,14 @@ end
 local function flaw(own, disk, backed_up)
 	if disk == "blank" then return "an empty cluster" end
 	if disk == "corrupt" then return "corrupt data" end
+	if disk == "restored" then return "an old member's write is lost" end
 	return backed_up > #own.entries and "a backed-up write is lost" or nil
 end
 
 local function source_facts(own, disk, backed_up, b, c)
 	local f = facts(own, b, c)
 	f.data_dir.blank, f.recovery.corrupt, f.recovery.ceiling = disk == "blank", disk == "corrupt", #own.entries
+	f.recovery.newer_original = disk == "restored" and "d" or nil
 	f.recovery.backup = backed_up > 0 and { name = "a backup", needed = backed_up, command = "restore" } or nil
 	return f
 end
@@ -149,7 +151,7 @@ end
 function recovery.sources()
 	local harms, permitted, others = {}, 0, { { state = "down" }, { state = "empty" }, { state = "blank" } }
 	for _, own in ipairs(LOGS) do
-		for disk in ("intact blank corrupt"):gmatch "%S+" do
+		for disk in ("intact blank corrupt restored"):gmatch "%S+" do
 			for world = 0, 7 * #others * #others - 1 do
 				local backed_up, b, c = world % 7, others[world // 7 % #others + 1], others[world // 7 // #others + 1]
 				local permit = gate.check(source_facts(own, disk, backed_up, b, c), { action = "recover" })
@@ -161,6 +163,16 @@ function recovery.sources()
 		end
 	end
 	return harms, permitted
+end
+
+---Returns whether the refusal beside a restored cluster sends the operator there.
+---@param served boolean  that cluster has had quorum
+---@return boolean
+function recovery.refers_to_restored(served)
+	local f = facts(LOGS[1], { state = "starting" }, { state = "empty" })
+	f.probes["i-b"].members = build.members("ab", { a = build.UNSTARTED, b = not served and build.UNSTARTED or nil })
+	local _, refusal = gate.check(f, { action = "recover" })
+	return assert(refusal):find "on that node instead" ~= nil
 end
 
 ---The rules without which `search` finds harm.

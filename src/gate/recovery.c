@@ -13,6 +13,16 @@ static bool no_quorum(const struct view *v, struct why *why)
 	return true;
 }
 
+/* A member publishes its client URLs once it has had quorum. The verdict is not enough: from etcd
+ * 3.6 on, a restored member is never FOUNDING. */
+static bool never_served(const struct probe *p)
+{
+	for (size_t i = 0; i < p->list.n; i++)
+		if (p->list.at[i].started)
+			return false;
+	return p->list.n || p->verdict == FOUNDING;
+}
+
 static bool no_competitor(const struct view *v, struct why *why)
 {
 	if (v->recovery.competitor)
@@ -29,7 +39,7 @@ static bool no_competitor(const struct view *v, struct why *why)
 		    "node %s runs another cluster, %" PRIx64
 		    ", %s stop the service there to recover from this node",
 		    p->key, p->holds,
-		    p->verdict == FOUNDING
+		    never_served(p)
 			? "and has not had quorum in it, as after an unfinished restore; run "
 			  "`etcd-bootstrap diagnose` here, or"
 			: "which may have newer data; run `etcd-bootstrap recover` on that node "
