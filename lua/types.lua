@@ -1121,8 +1121,9 @@ function crypto.sign(key, s, algorithm) end
 ---@class core.fs
 local fs = {}
 ---@param limit integer?  bytes, default 16 MiB; longer is an error
----@return string|nil, string?, Code?
-function fs.read(path, limit) end
+---@param o {user: User?, author: boolean?}?  for root. user: read with that user's rights. author: also return who else may have written the file
+---@return string|nil, any, Code?
+function fs.read(path, limit, o) end
 --- Returns the absolute path of the working directory.
 ---@return string|nil, string?, Code?
 function fs.cwd() end
@@ -1209,6 +1210,29 @@ function embed.names(prefix) end
 ---@param name string
 ---@return string?
 function embed.source(name) end
+
+---@alias User {uid: integer, gid: integer}  another user than root; uid 65534 stands for any member of the group
+---@alias Pin userdata  holds a descriptor until it is closed
+---@alias OpenMode "r"|"r+"|"w+x"|"a"
+
+---@class core.privilege
+local privilege = {}
+--- Like io.open, but root follows another user's link only with that user's rights, as in core.fs. A new file is 0600.
+---@param mode OpenMode?
+---@return file*|nil, string?, Code?
+function privilege.open(path, mode) end
+--- Opens a file or directory for another program. Returns a path to it that no other user can redirect while the pin
+--- is open. If `path` is such a path already, it is returned whether or not it exists.
+---@param mode OpenMode?
+---@return Pin|nil, string, Code?
+function privilege.pin(path, mode) end
+--- For root, returns another user who can change a file or a component of its path. The file need not exist.
+---@return User?
+function privilege.writer(path) end
+--- Makes this process that user for good. Its children inherit only the variables that etcd uses.
+---@param user User
+---@return true|nil, string?, Code?
+function privilege.drop(user) end
 
 ---@class core.pipe
 local pipe = {}
@@ -1347,7 +1371,7 @@ function proc.spawn(o) end
 --- (waits) Spawns, captures stdout and stderr, kills it (whole process group) after `timeout` seconds.
 --- More than `limit` bytes of stdout are an error; of stderr so many are kept.  A function in the place of the words is
 --- called in the child, where it cannot wait; the text that it returns is the child's stdout, an error its stderr.
----@param o {[integer]: string|function, timeout: number?, env: table?, limit: integer?, input: string?}  input: its stdin
+---@param o {[integer]: string|function, timeout: number?, env: table?, limit: integer?, input: string?, user: User?}  input: its stdin. user: as whom root runs it
 ---@return {status: integer?, signal: integer?, stdout: string, stderr: string}|nil, string?, Code?
 function proc.run(o) end
 --- Replaces this process; returns only when that failed.

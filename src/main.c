@@ -51,6 +51,7 @@ static const luaL_Reg modules[] = {
 	{ "core.net", luaopen_core_net },
 	{ "core.option", luaopen_core_option },
 	{ "core.pipe", luaopen_core_pipe },
+	{ "core.privilege", luaopen_core_privilege },
 	{ "core.proc", luaopen_core_proc },
 	{ "core.seam", luaopen_core_seam },
 	{ "core.serve", luaopen_core_serve },

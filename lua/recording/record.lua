@@ -13,6 +13,7 @@ local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
 local modules = require "config.modules"
+local privilege = require "core.privilege"
 local proc = require "core.proc"
 local report = require "report.plan"
 local secrets = require "util.secrets"
@@ -42,11 +43,11 @@ local function append(path, lines)
 		assert(fs.write(path, text, { mode = "0600" }))
 		return
 	elseif stat.size + #text > record.most then
-		local old <close> = assert(io.open(path)) -- fs.read would be recorded
+		local old <close> = assert(privilege.open(path)) -- fs.read would be recorded
 		local head, tail = ends(old:read "a", record.first, record.most // 2)
 		assert(fs.write(path, head .. tail, { mode = "0600" }))
 	end
-	local file <close> = assert(io.open(path, "a"))
+	local file <close> = assert(privilege.open(path, "a"))
 	assert(file:write(text))
 end
 

@@ -7,6 +7,7 @@ local etcdutl = require "restore.etcdutl"
 local fs = require "core.fs"
 local log = require "core.log"
 local minor = require "etcd.version".minor
+local privilege = require "core.privilege"
 local proc = require "core.proc"
 local source = require "restore.source"
 local stored_alarms = require "restore.stored_alarms"
@@ -101,7 +102,9 @@ function restore.build(staged, target)
 	local unchanged = staged.sha256 and not staged.disarmed and not staged.point
 	local program, find_error, find_code = etcdutl.find(database.cluster_version(staged.file))
 	if not program then return nil, find_error, find_code end
-	local command = commands.etcdutl(staged.file, target, { checksum = unchanged, program = program })
+	local pin <close>, file, pin_code = privilege.pin(staged.file)
+	if not pin then return nil, file, pin_code end
+	local command = commands.etcdutl(file, target, { checksum = unchanged, program = program })
 	command.timeout, command.kept = TIMEOUT, true
 	local result, message, code = proc.run(command)
 	if not result then return nil, message, code end

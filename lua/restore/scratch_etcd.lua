@@ -17,11 +17,13 @@ local garbage = require "util.garbage"
 local http = require "core.http"
 local installer = require "etcd.storage.installer"
 local json = require "core.json"
+local privilege = require "core.privilege"
 local proc = require "core.proc"
 local protobuf = require "etcd.protobuf"
 local tables = require "util.tables"
 local task = require "core.task"
 local textfile = require "util.textfile"
+local workspace = require "etcd.storage.workspace"
 
 local scratch_etcd = {}
 
@@ -59,7 +61,8 @@ local APPLIED, REVISION = "etcd_server_proposals_applied_total", "etcd_debugging
 ---After a failure, every method fails.
 ---@class ScratchEtcd
 ---@field package binary string
----@field package dir string
+---@field package dir string  the path of `workspace`
+---@field package workspace Workspace
 ---@field package child Child
 ---@field package batch string[]  the encoded entries after `sent`, in pieces
 ---@field package batch_bytes integer
@@ -71,6 +74,7 @@ local ScratchEtcd = {}
 ScratchEtcd.__index = ScratchEtcd
 
 function ScratchEtcd:__close()
+	local _ <close> = self.workspace
 	self.child:kill "KILL"
 end
 
@@ -79,7 +83,13 @@ end
 local function run_etcdutl(action, path, ...)
 	local program, find_error, find_code = etcdutl.find(database.cluster_version(path))
 	if not program then return nil, find_error, find_code end
-	local result, message, code = proc.run { timeout = ETCDUTL_TIMEOUT, kept = true, program, ... }
+	local pin <close>, pinned, pin_code = privilege.pin(path)
+	if not pin then return nil, pinned, pin_code end
+	local command = { timeout = ETCDUTL_TIMEOUT, kept = true, program, ... }
+	for i, word in ipairs(command) do
+		if word == path then command[i] = pinned end
+	end
+	local result, message, code = proc.run(command)
 	if result and result.status == 0 then return result.stdout end
 	return nil, ("etcdutl %s failed on %s: %s"):format(action, path,
 		message or result and textfile.last_line(result.stderr) or "etcdutl printed no error message"), code or "spawn"
@@ -277,7 +287,7 @@ function ScratchEtcd:finish()
 	if not ok then return nil, message, code end
 	fail(self, "usage", "has already finished")
 	self.child:wait()
-	return path
+	return self.workspace:reword(path)
 end
 
 ---(waits) Frees the unused pages of the finished database. This needs room for a copy of the rest; after a failure the
@@ -287,7 +297,7 @@ function ScratchEtcd:defragment()
 	local place = datadir.at(self.dir)
 	installer.remove_tree(place.wal)
 	local output, message, code = run_etcdutl("defrag", place.database, "defrag", "--data-dir=" .. self.dir)
-	return output and true, message, code
+	return output and true, self.workspace:reword(message), code
 end
 
 ---(waits) Starts etcd on a copy of a database. etcdutl makes the copy. `dir` also needs room for the
@@ -299,13 +309,17 @@ end
 ---@return ScratchEtcd?, string?, Code?
 function scratch_etcd.start(source, dir, binary, environment)
 	if fs.stat(dir) then return nil, ("cannot start a scratch etcd in %s: it already exists"):format(dir), "conflict" end
-	---@type any, string?, Code?
-	local ok, message, code = fs.mkdir(dir, { mode = "0700", inherit = true })
-	if not ok then return nil, message, code end
+	local space, message, code = workspace.create(dir)
+	if not space then return nil, message, code end
+	local self, revision, ok
+	local _ <close> = setmetatable({}, { __close = function()
+		local _ <close> = not revision and (self or space)
+	end })
+	dir = space.path
 	ok, message, code = run_etcdutl("snapshot restore", source, "snapshot", "restore", source, "--skip-hash-check",
 		"--data-dir=" .. dir, "--name=" .. NAME, "--initial-cluster=" .. CLUSTER, "--initial-cluster-token=" .. NAME,
 		"--initial-advertise-peer-urls=unix://" .. PEER)
-	if not ok then return nil, message, code end
+	if not ok then return nil, space:reword(message), code end
 	ok, message, code = fs.write(dir .. "/etcd.json", configuration(etcd_version.of(binary, environment), source))
 	if not ok then return nil, message, code end
 	local env = tables.copy(environment or {})
@@ -315,12 +329,8 @@ function scratch_etcd.start(source, dir, binary, environment)
 	local child, spawn_error, spawn_code = proc.spawn { binary, "--config-file=etcd.json", dir = dir, kept = true,
 		stdout = "null", stderr = "memory", env = env }
 	if not child then return nil, spawn_error, spawn_code end
-	local self = setmetatable({ binary = binary, dir = dir, child = child, batch = {}, batch_bytes = 0,
+	self = setmetatable({ binary = binary, dir = dir, workspace = space, child = child, batch = {}, batch_bytes = 0,
 		last = RESTORED_INDEX, sent = RESTORED_INDEX, applied = RESTORED_INDEX }, ScratchEtcd)
-	local revision
-	local _ <close> = setmetatable({}, { __close = function()
-		if not revision then child:kill "KILL" end
-	end })
 	revision, message, code = self:revision()
 	return revision and self, message, code
 end

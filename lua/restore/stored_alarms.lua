@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
+local privilege = require "core.privilege"
 local protobuf = require "etcd.protobuf"
 
 local stored_alarms = {}
@@ -27,7 +28,7 @@ function stored_alarms.corrupt(path)
 end
 
 local function overwrite(path, offset, bytes)
-	local file <close>, message = io.open(path, "r+b")
+	local file <close>, message = privilege.open(path, "r+")
 	if not file then return nil, message end
 	file:setvbuf "no" -- so that write reports the error
 	local position, seek_error = file:seek("set", offset)

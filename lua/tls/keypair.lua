@@ -7,6 +7,7 @@ local certificates = require "etcd.certificates"
 local crypto = require "core.crypto"
 local fs = require "core.fs"
 local pem_bundle = require "util.pem_bundle"
+local privilege = require "core.privilege"
 local x509 = require "core.x509"
 
 ---@class VerifiedCertificate
@@ -35,7 +36,7 @@ function keypair.read_key(path)
 	if stat.type ~= "file" or stat.size > KEY_LIMIT then
 		return nil, ("cannot read the private key %s: expected a regular file of at most 1 MiB"):format(path), "io"
 	end
-	local file <close>, open_error = io.open(path, "rb")
+	local file <close>, open_error = privilege.open(path)
 	if not file then return nil, "cannot read the private key " .. open_error, "denied" end
 	local key, read_error = file:read "a"
 	if not key then return nil, ("cannot read the private key %s: %s"):format(path, read_error), "io" end

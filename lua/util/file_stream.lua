@@ -1,8 +1,8 @@
 -- Streams a file through a pipe to or from one child process, so that a hung mount only causes a timeout.
 -- SPDX-License-Identifier: MIT
 local fork = require "util.fork"
-local fs = require "core.fs"
 local pipe = require "core.pipe"
+local privilege = require "core.privilege"
 local proc = require "core.proc"
 local stream = require "util.stream"
 local task = require "util.task"
@@ -91,8 +91,8 @@ end
 
 -- The bytes are the second result because a recording stores the first.
 local function read_head(path)
-	local file <close>, message = io.open(path, "rb")
-	if not file then return nil, "cannot read " .. message, select(3, fs.read(path, 0)) or "io" end
+	local file <close>, message, code = privilege.open(path)
+	if not file then return nil, "cannot read " .. message, code end
 	local bytes
 	bytes, message = file:read(MIB)
 	if message then return nil, ("cannot read %s: %s"):format(path, message), "io" end

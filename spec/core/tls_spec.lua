@@ -368,3 +368,16 @@ describe("serve.listen", function()
 		assert.same({ true, false }, { handshakes "-tls1_2", handshakes "-tls1_1" })
 	end)
 end)
+
+describe("a key in another user's directory", function()
+	it("serves root as a file, but not as a link to a key that the user cannot read", function()
+		if proc.uid() ~= 0 then pending "only root can become another user" end
+		issue { "lent" }
+		run { "sh", "-ec", 'cd "$0"; mkdir home; cp lent.key home/file; ln -s ../lent.key home/link; chown -R 4001 home', here.dir }
+		local copied, linked = files("lent", "ca"), files("lent", "ca")
+		copied.key, linked.key = here:path "home/file", here:path "home/link"
+		assert.equal("accepted", (exchange(copied, copied)))
+		assert.equal("tls", (exchange(copied, linked)))
+		assert.error_matches(function() listen(linked) end, "cannot use the key")
+	end)
+end)

@@ -10,7 +10,7 @@
  */
 #include "etcd/wal.h"
 
-#include "os/disk.h"
+#include "os/path.h"
 #include "runtime/core.h"
 
 #include <endian.h>
@@ -81,7 +81,7 @@ void frame_seek(struct segment *g, uint64_t offset)
 bool frame_open(struct segment *g, const char *path, bool last)
 {
 	close_fd(&g->fd);
-	g->fd = disk_open(path, O_RDONLY | O_NONBLOCK);
+	g->fd = path_open(path, O_RDONLY | O_NONBLOCK, NULL);
 	g->last = last;
 	frame_seek(g, 0);
 	if (g->fd < 0 || fstat(g->fd, &g->before) != 0)

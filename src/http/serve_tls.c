@@ -4,11 +4,15 @@
 #include "http/serve.h"
 
 #include "crypto/crypto.h"
+#include "os/path.h"
 #include "runtime/core.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <lauxlib.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
+#include <openssl/pem.h>
 #include <openssl/x509.h>
 
 #define DAY 86400L
@@ -55,11 +59,31 @@ static int use_own(lua_State *L, SSL_CTX *ctx)
 			reason());
 }
 
+static bool use_key(SSL_CTX *ctx, const char *path)
+{
+	int fd = path_open(path, O_RDONLY, NULL);
+
+	if (fd < 0) {
+		ERR_raise(ERR_LIB_SYS, errno);
+		return false;
+	}
+	BIO *file = BIO_new_fd(fd, BIO_NOCLOSE);
+	EVP_PKEY *key =
+	    file ? PEM_read_bio_PrivateKey(file, NULL, SSL_CTX_get_default_passwd_cb(ctx),
+		       SSL_CTX_get_default_passwd_cb_userdata(ctx))
+		 : NULL;
+	bool ok = key && SSL_CTX_use_PrivateKey(ctx, key) == 1;
+	EVP_PKEY_free(key);
+	BIO_free(file);
+	close_fd(&fd);
+	return ok;
+}
+
 static int use_files(lua_State *L, SSL_CTX *ctx, const char *cert, const char *key)
 {
 	if (SSL_CTX_use_certificate_chain_file(ctx, cert) != 1)
 		return fail(L, "tls", "cannot use the certificate %s: %s", cert, reason());
-	if (SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM) != 1)
+	if (!use_key(ctx, key))
 		return fail(L, "tls",
 		    "cannot use the key %s with the certificate %s (OpenSSL error \"%s\"); check "
 		    "that the key is readable, unencrypted and belongs to that certificate",

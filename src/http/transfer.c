@@ -4,15 +4,20 @@
 #include "http/ca.h"
 #include "http/http.h"
 #include "http/pool.h"
+#include "os/path.h"
+#include "runtime/core.h"
 #include "runtime/loop.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <openssl/crypto.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 /* A stream that is AHEAD bytes ahead of its reader leaves the rest in the socket.  Pausing is the
  * last resort, because libcurl then buffers a whole HTTP/2 window in small allocations. */
@@ -137,6 +142,19 @@ static CURLcode before_handshake(CURL *easy, void *ctx, void *user)
 	return CURLE_OK;
 }
 
+/* libcurl would follow any user's link to the key.  One that cannot be read fails the handshake. */
+static void pass_key(CURL *easy, const char *path)
+{
+	char pem[1 << 16] = "";
+	int fd = path_open(path, O_RDONLY | O_NONBLOCK, NULL);
+	ssize_t n = fd < 0 ? -1 : read(fd, pem, sizeof pem);
+	struct curl_blob key = { pem, n > 0 ? (size_t)n : 1, CURL_BLOB_COPY };
+
+	close_fd(&fd);
+	curl_easy_setopt(easy, CURLOPT_SSLKEY_BLOB, &key);
+	OPENSSL_cleanse(pem, key.len);
+}
+
 static void set_tls(CURL *easy, const struct tls *tls, struct ca_store ca)
 {
 	curl_easy_setopt(easy, CURLOPT_CAINFO, ca.file);
@@ -147,7 +165,11 @@ static void set_tls(CURL *easy, const struct tls *tls, struct ca_store ca)
 	if (!tls->cert)
 		return;
 	curl_easy_setopt(easy, CURLOPT_SSLCERT, tls->cert);
-	curl_easy_setopt(easy, CURLOPT_SSLKEY, tls->key);
+	const char *key = tls->key ? tls->key : tls->cert;
+	if (path_writer(key).uid)
+		pass_key(easy, key);
+	else
+		curl_easy_setopt(easy, CURLOPT_SSLKEY, tls->key);
 	curl_easy_setopt(easy, CURLOPT_KEYPASSWD, ""); /* or OpenSSL asks on the terminal */
 }
 

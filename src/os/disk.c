@@ -4,9 +4,12 @@
  * A write makes a new file beside the old one, flushes it, renames it over the old one and
  * flushes the directory: whoever looks, at whatever moment the power goes, finds the old file or
  * the new one.
+ *
+ * Each entry point resolves its paths through path.c.  The static functions take resolved paths.
  * SPDX-License-Identifier: MIT
  */
 #include "os/disk.h"
+#include "os/path.h"
 #include "runtime/core.h"
 
 #include <dirent.h>
@@ -21,7 +24,6 @@
 #include <unistd.h>
 
 #define TEMPORARY "/.etcd-bootstrap.XXXXXX"
-#define LINKS_MAX 40
 #define TRIES_MAX 10
 
 static bool refuse(struct trouble *t, const char *reason, int error)
@@ -30,7 +32,7 @@ static bool refuse(struct trouble *t, const char *reason, int error)
 	return false;
 }
 
-int disk_open(const char *path, int flags)
+static int open_resolved(const char *path, int flags)
 {
 	int fd;
 
@@ -75,7 +77,7 @@ static int open_parent(const char *path, struct trouble *t)
 
 	errno = ENAMETOOLONG;
 	if (parent_of(path, parent))
-		fd = disk_open(parent, O_RDONLY | O_DIRECTORY);
+		fd = open_resolved(parent, O_RDONLY | O_DIRECTORY);
 	if (fd < 0)
 		stuck(t, "cannot open the parent directory", errno);
 	return fd;
@@ -92,60 +94,32 @@ static bool flush_parent(const char *path, struct trouble *t)
 	return ok;
 }
 
-/* In a directory where everybody may write, a link of somebody else's is not followed: it would
- * lead us to any file that only we may write. */
-static bool trusted_link(const char *path, const struct stat *link)
+/* Resolve a path to `target`, and take on the rights that apply to it, until path_close. */
+static bool enter(
+    const char *path, enum path_end end, struct path *p, char target[PATH_MAX], struct trouble *t)
 {
-	char parent[PATH_MAX];
-	struct stat dir;
-
-	if (!parent_of(path, parent) || stat(parent, &dir) != 0)
-		return false;
-	return !(dir.st_mode & S_IWOTH) || link->st_uid == geteuid() || link->st_uid == dir.st_uid;
-}
-
-static bool step_link(char path[PATH_MAX], struct trouble *t)
-{
-	char link[PATH_MAX], parent[PATH_MAX];
-	ssize_t n = readlink(path, link, sizeof link - 1);
-
-	if (n < 0)
+	if (path_resolve(path, end, p) && path_spell(p, target) && path_enter(p))
+		return true;
+	if (p->squatted)
+		return refuse(t,
+		    "the path is another user's symlink in a world-writable directory; use a "
+		    "different path",
+		    EACCES);
+	if (errno == ELOOP)
 		return stuck(t, "resolving the symlink failed", errno);
-	link[n] = '\0';
-	if (*link == '/')
-		memcpy(path, link, (size_t)n + 1);
-	else if (!parent_of(path, parent) ||
-		 snprintf(path, PATH_MAX, "%s/%s", parent, link) >= PATH_MAX)
-		return stuck(t, "resolving the symlink failed", ENAMETOOLONG);
-	return true;
+	return stuck(t, errno == ENOENT ? "cannot open the parent directory" : "", errno);
 }
 
-/* Set path to what `from` links to, in the end: a file, or a name that is still free.  realpath
- * would not do, for the file that /etc/foo points to in /run is gone after each boot. */
-static bool resolve(const char *from, char path[PATH_MAX], struct trouble *t)
+static bool replaceable(const char *path, struct trouble *t)
 {
 	struct stat st;
 
-	if (snprintf(path, PATH_MAX, "%s", from) >= PATH_MAX)
-		return stuck(t, "", ENAMETOOLONG);
-	for (int links = 0; links < LINKS_MAX; links++) {
-		if (lstat(path, &st) != 0)
-			return errno == ENOENT || stuck(t, "", errno);
-		if (S_ISDIR(st.st_mode))
-			return stuck(t, "the path is a directory, not a file", 0);
-		if (S_ISREG(st.st_mode))
-			return true;
-		if (!S_ISLNK(st.st_mode))
-			return stuck(t, "it is a device, FIFO or socket, not a regular file", 0);
-		if (!trusted_link(path, &st))
-			return refuse(t,
-			    "the path is another user's symlink in a world-writable directory; use "
-			    "a different path",
-			    EACCES);
-		if (!step_link(path, t))
-			return false;
-	}
-	return stuck(t, "resolving the symlink failed", ELOOP);
+	if (lstat(path, &st) != 0)
+		return errno == ENOENT || stuck(t, "", errno);
+	if (S_ISDIR(st.st_mode))
+		return stuck(t, "the path is a directory, not a file", 0);
+	return S_ISREG(st.st_mode) ||
+	       stuck(t, "it is a device, FIFO or socket, not a regular file", 0);
 }
 
 void disk_inherit(int fd, const char *path)
@@ -284,10 +258,13 @@ bool disk_put(const char *path, const char *data, size_t n, const struct access 
     struct trouble *t)
 {
 	char target[PATH_MAX];
+	struct path p;
+	bool ok = enter(path, way == FRESH ? PATH_ENTRY : PATH_REPLACE, &p, target, t) &&
+		  (way == FRESH || replaceable(target, t)) &&
+		  place_durably(target, data, n, a, way, t);
 
-	if (way == FRESH)
-		return place_durably(path, data, n, a, way, t);
-	return resolve(path, target, t) && place_durably(target, data, n, a, way, t);
+	path_close(&p);
+	return ok;
 }
 
 static void remove_abandoned(int dir, const char *name)
@@ -301,14 +278,10 @@ static void remove_abandoned(int dir, const char *name)
 	close(fd);
 }
 
-bool disk_sweep(const char *path, struct trouble *t)
+static bool sweep(const char *target, struct trouble *t)
 {
 	static const size_t known = sizeof TEMPORARY - sizeof "/XXXXXX";
-	char target[PATH_MAX];
 	const struct dirent *entry;
-
-	if (!resolve(path, target, t))
-		return false;
 	int fd = open_parent(target, t);
 	DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
 	if (!dir) {
@@ -323,11 +296,22 @@ bool disk_sweep(const char *path, struct trouble *t)
 	return true;
 }
 
+bool disk_sweep(const char *path, struct trouble *t)
+{
+	char target[PATH_MAX];
+	struct path p;
+	bool ok =
+	    enter(path, PATH_REPLACE, &p, target, t) && replaceable(target, t) && sweep(target, t);
+
+	path_close(&p);
+	return ok;
+}
+
 static bool make_directory(const char *path, const struct access *a, struct trouble *t)
 {
 	if (mkdir(path, 0700) != 0)
 		return stuck(t, "", errno);
-	int fd = disk_open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
+	int fd = open_resolved(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
 	bool ok = fd >= 0 ? give(fd, path, a, t) : stuck(t, "", errno);
 	close_fd(&fd);
 	if (!ok)
@@ -338,6 +322,8 @@ static bool make_directory(const char *path, const struct access *a, struct trou
 /* Somebody else may make the same directory meanwhile; then it is there, as asked. */
 static bool ensure_directory(const char *path, const struct access *a, struct trouble *t)
 {
+	char target[PATH_MAX];
+	struct path p;
 	struct stat st;
 
 	if (stat(path, &st) == 0)
@@ -345,7 +331,9 @@ static bool ensure_directory(const char *path, const struct access *a, struct tr
 		       refuse(t, "the path or one of its parents is not a directory", EEXIST);
 	if (errno != ENOENT)
 		return stuck(t, "", errno);
-	if (make_directory(path, a, t))
+	bool made = enter(path, PATH_ENTRY, &p, target, t) && make_directory(target, a, t);
+	path_close(&p);
+	if (made)
 		return true;
 	if (t->error != EEXIST || stat(path, &st) != 0 || !S_ISDIR(st.st_mode))
 		return false;
@@ -391,7 +379,7 @@ static bool rename_new(const char *from, const char *to, struct trouble *t)
 
 bool disk_append(const char *path, const char *data, size_t n, struct trouble *t)
 {
-	int fd = disk_open(path, O_WRONLY | O_APPEND | O_CREAT | O_NOFOLLOW);
+	int fd = path_open(path, O_WRONLY | O_APPEND | O_CREAT | O_NOFOLLOW, NULL);
 
 	if (fd < 0)
 		return stuck(t, "", errno);
@@ -402,7 +390,7 @@ bool disk_append(const char *path, const char *data, size_t n, struct trouble *t
 }
 
 /* Both directories are opened first, so that what cannot be flushed is not begun. */
-bool disk_rename(const char *from, const char *to, struct trouble *t)
+static bool rename_durably(const char *from, const char *to, struct trouble *t)
 {
 	int source = open_parent(from, t);
 	int target = source < 0 ? -1 : open_parent(to, t);
@@ -415,9 +403,25 @@ bool disk_rename(const char *from, const char *to, struct trouble *t)
 	return ok;
 }
 
+bool disk_rename(const char *from, const char *to, struct trouble *t)
+{
+	char source[PATH_MAX], target[PATH_MAX];
+	struct path a, b = { .dir = -1 };
+	bool ok = enter(from, PATH_ENTRY, &a, source, t);
+
+	user_restore();
+	ok = ok && enter(to, PATH_ENTRY, &b, target, t);
+	if (ok && a.actor.uid && a.actor.uid != b.actor.uid && (b.actor.uid || !path_enter(&a)))
+		ok = stuck(t, "", EACCES);
+	ok = ok && rename_durably(source, target, t);
+	path_close(&a);
+	path_close(&b);
+	return ok;
+}
+
 bool disk_sync(const char *path, struct trouble *t)
 {
-	int fd = disk_open(path, O_RDONLY | O_NONBLOCK);
+	int fd = path_open(path, O_RDONLY | O_NONBLOCK, NULL);
 	struct stat st;
 
 	if (fd < 0)
@@ -427,16 +431,27 @@ bool disk_sync(const char *path, struct trouble *t)
 	return ok;
 }
 
+static bool remove_with(int (*call)(const char *), const char *path, struct trouble *t)
+{
+	char target[PATH_MAX];
+	struct path p;
+	bool removed =
+	    enter(path, PATH_ENTRY, &p, target, t) && (call(target) == 0 || stuck(t, "", errno));
+
+	if (removed)
+		flush_parent(target, t);
+	else if (t->error == ENOENT)
+		t->step = NULL;
+	path_close(&p);
+	return !t->step;
+}
+
 bool disk_rmdir(const char *path, struct trouble *t)
 {
-	if (rmdir(path) == 0)
-		return flush_parent(path, t);
-	return errno == ENOENT || stuck(t, "", errno);
+	return remove_with(rmdir, path, t);
 }
 
 bool disk_remove(const char *path, struct trouble *t)
 {
-	if (unlink(path) == 0)
-		return flush_parent(path, t);
-	return errno == ENOENT || stuck(t, "", errno);
+	return remove_with(unlink, path, t);
 }

@@ -32,9 +32,6 @@ static inline bool stuck(struct trouble *t, const char *step, int error)
 	return false;
 }
 
-/* open(2), never inherited by children and never a controlling terminal; a new file is 0600. */
-int disk_open(const char *path, int flags);
-
 /* If root has just created path, open as fd, give it the owner of its directory.  Best effort: NFS
  * may squash root, and a container may lack CAP_CHOWN. */
 void disk_inherit(int fd, const char *path);

@@ -4,6 +4,7 @@
  */
 #include "os/fs.h"
 #include "os/disk.h"
+#include "os/path.h"
 #include "runtime/core.h"
 
 #include <dirent.h>
@@ -27,7 +28,7 @@ struct names {
 	int n;
 };
 
-static const char *code_of(int error)
+const char *fs_code(int error)
 {
 	switch (error) {
 	case ENOENT:
@@ -47,18 +48,19 @@ static const char *code_of(int error)
 
 static int fail_errno(lua_State *L, const char *verb, const char *path, int error)
 {
-	return fail(L, code_of(error), "cannot %s %s: %s", verb, path, strerror(error));
+	return fail(L, fs_code(error), "cannot %s %s: %s%s", verb, path, strerror(error),
+	    path_explain(error));
 }
 
 int fs_finish(lua_State *L, const char *verb, const char *path, const struct trouble *t)
 {
-	const char *code = code_of(t->error);
+	const char *code = fs_code(t->error);
 
 	if (t->step && !*t->step)
 		return fail_errno(L, verb, path, t->error);
 	if (t->step && t->error && !t->refused)
-		return fail(
-		    L, code, "cannot %s %s: %s: %s", verb, path, t->step, strerror(t->error));
+		return fail(L, code, "cannot %s %s: %s: %s%s", verb, path, t->step,
+		    strerror(t->error), path_explain(t->error));
 	if (t->step)
 		return fail(L, code, "cannot %s %s: %s", verb, path, t->step);
 	lua_pushboolean(L, true);
@@ -132,6 +134,33 @@ static unsigned check_id(lua_State *L, const char *name)
 	    "the file owner's uid and gid must be numbers from 0 to 4294967294");
 	lua_pop(L, 1);
 	return type == LUA_TNIL ? UINT_MAX : (unsigned)id;
+}
+
+struct user fs_check_user(lua_State *L, int index)
+{
+	struct user user = { 0, 0 };
+
+	if (lua_isnoneornil(L, index))
+		return user;
+	luaL_checktype(L, index, LUA_TTABLE);
+	lua_pushvalue(L, index);
+	user.uid = check_id(L, "uid");
+	user.gid = check_id(L, "gid");
+	require_that(
+	    L, user.uid != UINT_MAX && user.gid != UINT_MAX, "a user must be {uid=, gid=}");
+	lua_pop(L, 1);
+	return user;
+}
+
+void fs_push_user(lua_State *L, struct user user)
+{
+	if (!user.uid) {
+		lua_pushnil(L);
+		return;
+	}
+	lua_createtable(L, 0, 2);
+	put_integer(L, "uid", (lua_Integer)user.uid);
+	put_integer(L, "gid", (lua_Integer)user.gid);
 }
 
 static void check_mode(lua_State *L, int arg, struct access *a)
@@ -215,7 +244,7 @@ static int fs_cwd(lua_State *L)
 	char path[PATH_MAX];
 
 	if (!getcwd(path, sizeof path))
-		return fail(L, code_of(errno),
+		return fail(L, fs_code(errno),
 		    "cannot resolve the working directory of this process: %s", strerror(errno));
 	lua_pushstring(L, path);
 	return 1;
@@ -233,11 +262,35 @@ static int fs_realpath(lua_State *L)
 	return 1;
 }
 
-/* fs.read(path, limit = 16 MiB) -> string | nil, message, code */
+static int open_as(struct user user, const char *path, int flags)
+{
+	struct credentials credentials;
+
+	user_credentials(user, &credentials);
+	int fd = user_assume(&credentials) ? open(path, flags | O_CLOEXEC | O_NOCTTY) : -1;
+	user_restore();
+	return fd;
+}
+
+/* Return who besides root may have written what a resolved path has led to. */
+static struct user author_of(const struct path *p, const struct stat *file)
+{
+	if (geteuid() != 0 || p->actor.uid)
+		return p->actor;
+	return p->holder.uid ? p->holder : user_writer(file);
+}
+
+/* fs.read(path, limit = 16 MiB, {user=, author=}?) -> string, author? | nil, message, code */
 static int fs_read(lua_State *L)
 {
 	const char *path = fs_check_path(L, 1);
 	lua_Integer limit = luaL_optinteger(L, 2, LIMIT);
+	const int flags = O_RDONLY | O_NONBLOCK; /* a pipe without a writer would block */
+	struct path p = { .dir = -1 };
+	bool author = lua_istable(L, 3) && option_flag(L, 3, "author", false);
+
+	if (lua_istable(L, 3) && lua_getfield(L, 3, "user") != LUA_TNIL && geteuid() == 0)
+		p.actor = fs_check_user(L, -1);
 	int *fd = new_file(L);
 	lua_Integer n = 0;
 	struct stat st;
@@ -245,7 +298,7 @@ static int fs_read(lua_State *L)
 
 	require_that(L, limit >= 0, "fs.read: the size limit (argument 2) must not be negative");
 	lua_toclose(L, -1);
-	*fd = disk_open(path, O_RDONLY | O_NONBLOCK); /* a pipe without a writer would block */
+	*fd = p.actor.uid ? open_as(p.actor, path, flags) : path_open(path, flags, &p);
 	if (*fd < 0 || fstat(*fd, &st) != 0)
 		return fail_errno(L, "read", path, errno);
 	if (S_ISDIR(st.st_mode))
@@ -273,7 +326,9 @@ static int fs_read(lua_State *L)
 			    path, (long long)limit);
 	}
 	luaL_pushresult(&b);
-	return 1;
+	if (author)
+		fs_push_user(L, author_of(&p, &st));
+	return author ? 2 : 1;
 }
 
 static int put_file(lua_State *L, const char *function, enum way way)
@@ -425,9 +480,14 @@ static int fs_list(lua_State *L)
 {
 	const char *path = fs_check_path(L, 1);
 	struct names *names = new_scoped(L, release_names, sizeof *names);
-	int n;
+	const char *inside = lua_pushfstring(L, geteuid() == 0 ? "%s/" : "%s", path);
+	char target[PATH_MAX];
+	struct path p;
+	int n = -1;
 
-	n = scandir(path, &names->list, not_dots, compare_names);
+	if (path_resolve(inside, PATH_FOLLOW, &p) && path_spell(&p, target) && path_enter(&p))
+		n = scandir(target, &names->list, not_dots, compare_names);
+	path_close(&p);
 	if (n < 0)
 		return fail_errno(L, "list", path, errno);
 	names->n = n;
@@ -496,7 +556,7 @@ static int fs_lock(lua_State *L)
 	int *fd = new_file(L);
 
 	no_effect(L, "fs.lock");
-	*fd = disk_open(path, O_RDWR | O_CREAT | O_NONBLOCK | O_NOFOLLOW);
+	*fd = path_open(path, O_RDWR | O_CREAT | O_NONBLOCK | O_NOFOLLOW, NULL);
 	if (*fd >= 0 && lock_file(*fd, LOCK_EX)) {
 		disk_inherit(*fd, path);
 		return 1;
@@ -516,7 +576,7 @@ static int fs_lock(lua_State *L)
 static int fs_locked(lua_State *L)
 {
 	const char *path = fs_check_path(L, 1);
-	int fd = disk_open(path, O_RDONLY | O_NONBLOCK);
+	int fd = path_open(path, O_RDONLY | O_NONBLOCK, NULL);
 	struct stat st;
 
 	if (fd < 0)

@@ -9,6 +9,7 @@
 
 #include "os/disk.h"
 #include "os/fs.h"
+#include "os/path.h"
 #include "runtime/core.h"
 #include "runtime/loop.h"
 
@@ -115,7 +116,7 @@ static bool fill_from_stdin(int fd, bool cache, struct trouble *t)
 
 static bool copy_from_stdin(const char *path, bool cache, struct trouble *t)
 {
-	int fd = disk_open(path, O_WRONLY | O_CREAT | O_EXCL);
+	int fd = path_open(path, O_WRONLY | O_CREAT | O_EXCL, NULL);
 
 	if (fd < 0)
 		return stuck(t, "", errno);
@@ -128,7 +129,7 @@ static bool copy_from_stdin(const char *path, bool cache, struct trouble *t)
 
 static bool copy_to_stdout(const char *path, off_t offset, struct trouble *t)
 {
-	int fd = disk_open(path, O_RDONLY);
+	int fd = path_open(path, O_RDONLY, NULL);
 
 	if (fd < 0)
 		return stuck(t, "", errno);

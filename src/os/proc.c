@@ -7,6 +7,8 @@
  */
 #include "os/proc.h"
 
+#include "os/fs.h"
+#include "os/path.h"
 #include "runtime/core.h"
 #include "runtime/loop.h"
 #include "runtime/process.h"
@@ -220,7 +222,7 @@ static int open_stream(int i, const char *where, struct capture *c, int *fd)
 	if (strcmp(where, "null") == 0)
 		where = "/dev/null";
 	int mode = i == 0 ? O_RDONLY : O_WRONLY | O_CREAT | O_APPEND;
-	*fd = open(where, mode | O_CLOEXEC, 0644);
+	*fd = path_open_mode(where, mode, 0644, NULL);
 	return *fd < 0 ? errno : 0;
 }
 
@@ -271,6 +273,8 @@ static int start(lua_State *L, const char *streams[3], bool group, struct child 
 		p.env = proc_env(L, lua_gettop(L));
 		p.dir = option(L, "dir", NULL);
 	}
+	if (lua_getfield(L, 1, "user") == LUA_TTABLE && geteuid() == 0)
+		user_credentials(fs_check_user(L, -1), &p.user);
 	lua_getfield(L, 1, "limit");
 	lua_Integer limit = luaL_optinteger(L, -1, LIMIT);
 	require_that(L, limit >= 0,
@@ -448,8 +452,8 @@ static int proc_spawn(lua_State *L)
 	return 1;
 }
 
-/* proc.run{argv..., timeout=, env=, limit=, input=} -> {status=, signal=, stdout=, stderr=} |
- * nil, message, code   (waits) */
+/* proc.run{argv..., timeout=, env=, limit=, input=, user=} -> {status=, signal=, stdout=, stderr=}
+ * | nil, message, code   (waits) */
 static int proc_run(lua_State *L)
 {
 	static const char *streams[3] = { "null", "pipe", "pipe" };

@@ -4,6 +4,8 @@
 #ifndef EB_PROC_H
 #define EB_PROC_H
 
+#include "os/user.h"
+
 #include <lua.h>
 #include <stdbool.h>
 #include <sys/types.h>
@@ -12,8 +14,9 @@
 struct start {
 	char **argv, **env;
 	const char *dir;
-	int fd[3];  /* -1: as ours */
-	int report; /* where errno goes when exec fails */
+	int fd[3];               /* -1: as ours */
+	int report;              /* where errno goes when exec fails */
+	struct credentials user; /* uid 0: as ours */
 	bool group;
 	bool kept;       /* in a session of its own, and ended by TERM when we end */
 	lua_State *call; /* of proc.run{f}: f is called, and nothing executed; or NULL */

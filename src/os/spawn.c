@@ -67,7 +67,7 @@ char **proc_env(lua_State *L, int index)
 			type = lua_gettable(L, index);
 			lua_pop(L, 1);
 		}
-		if (type == LUA_TNIL)
+		if (type == LUA_TNIL && user_inherits(environ[i]))
 			env[kept++] = environ[i];
 	}
 	for (lua_Integer i = 1; i <= added; i++) {
@@ -141,6 +141,8 @@ static _Noreturn void become(const struct start *p, const sigset_t *mask, pid_t 
 {
 	process_restore_child();
 	sigprocmask(SIG_SETMASK, mask, NULL);
+	if (p->user.uid && !user_become(&p->user))
+		goto failed;
 	if (p->group)
 		setpgid(0, 0);
 	if (p->kept)

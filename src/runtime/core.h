@@ -99,6 +99,7 @@ int luaopen_core_log(lua_State *L);
 int luaopen_core_net(lua_State *L);
 int luaopen_core_option(lua_State *L);
 int luaopen_core_pipe(lua_State *L);
+int luaopen_core_privilege(lua_State *L);
 int luaopen_core_proc(lua_State *L);
 int luaopen_core_seam(lua_State *L);
 int luaopen_core_serve(lua_State *L);

@@ -16,7 +16,7 @@ local DATABASE_LEAST = 1 << 20 -- bytes; more than an etcd needs for its databas
 -- claim comes with a directory there; the second release would delete a file.
 local function remove_guard(place)
 	local stat = fs.stat(place.earlier)
-	return stat and stat.type == "directory" and os.remove(place.earlier)
+	return stat and stat.type == "directory" and fs.rmdir(place.earlier)
 end
 
 local function remove(path)
@@ -37,7 +37,9 @@ local function promise(place, claim)
 		list = claim.list,
 	}
 	local ok, why, code = state_file.replaceable(place.claim)
-	for _, directory in ipairs { place.path, place.claim:match "^(.*)/", backup and place.earlier or nil } do
+	local wal = place.claim:match "^(.*)/"
+	local wal_parent = place.wal_dir and wal:match "^(.+)/" or place.path -- etcd builds its WAL directory there
+	for _, directory in ipairs { place.path, wal_parent, wal, backup and place.earlier or nil } do
 		if ok then ok, why, code = ownership.mkdir(directory, place.path) end
 	end
 	if ok then ok, why, code = state_file.write(place.claim, document) end

@@ -9,6 +9,7 @@ local etcd = require "core.etcd"
 local fs = require "core.fs"
 local json = require "core.json"
 local net = require "core.net"
+local privilege = require "core.privilege"
 
 local database = {}
 
@@ -105,7 +106,7 @@ end
 
 local function open(path)
 	if not path then return nil, "the database is hidden by etcd.data_dir = false" end
-	return io.open(path, "rb")
+	return privilege.open(path)
 end
 
 -- What `look` finds as of one transaction, while etcd may go on with the next ones -> its result | nil, message

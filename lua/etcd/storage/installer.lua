@@ -11,9 +11,11 @@ local crypto = require "core.crypto"
 local etcd = require "core.etcd"
 local fence = require "etcd.storage.fence"
 local fs = require "core.fs"
+local privilege = require "core.privilege"
 local proc = require "core.proc"
 local state_file = require "util.state_file"
 local tables = require "util.tables"
+local workspace = require "etcd.storage.workspace"
 
 local installer = {}
 
@@ -40,6 +42,15 @@ local function execute(argv)
 	if result.status == 0 then return true end
 	return nil, result.stderr:match "[^\n]+"
 		or ("the command `%s` failed without an error message"):format(table.concat(argv, " ")), "io"
+end
+
+-- (waits) rm follows no link inside a tree, but it would follow those that lead there.
+local function delete(path)
+	if not exists(path) then return true end
+	local dir, name = split(path)
+	local pin <close>, pinned, code = privilege.pin(dir)
+	if not pin then return nil, pinned, code end
+	return execute { "rm", "-rf", "--", pinned == dir and path or pinned .. "/" .. name }
 end
 
 -- Runs a list of {function, arguments...} until one fails.
@@ -112,16 +123,44 @@ function installer.discard(place)
 	local ok, message, code = installer.repair(place)
 	if not ok then return nil, message, code end
 	local data, wal = staged_paths(place)
-	if not exists(data) and not (wal and exists(wal)) then return true end
-	return execute { "rm", "-rf", "--", data, wal }
+	return perform { { delete, data }, wal and { delete, wal } }
 end
 
 -- Earlier releases built a manual restore in PATH.restoring-CLUSTER, and left that behind if they failed.
 local function discard_restoring(path)
 	local dir, base = split(path)
 	for _, name in ipairs(fs.list(dir) or {}) do
-		if name:match "^(.*)%.restoring%-%x+$" == base then execute { "rm", "-rf", "--", dir .. name } end
+		if name:match "^(.*)%.restoring%-%x+$" == base then delete(dir .. name) end
 	end
+end
+
+-- (waits) Gives workspaces to the owner of the data directory: their contents first, which that user cannot reach yet.
+local function hand_over(place, workspaces)
+	local stat = proc.uid() == 0 and fs.stat(place.path, { follow = true })
+	if not stat then return true end
+	local owner = stat.uid .. ":" .. stat.gid
+	local contents, directories = { "chown", "-R", "--", owner }, { "chown", "--", owner }
+	for _, space in ipairs(workspaces) do
+		for _, name in ipairs(fs.list(space.path) or {}) do table.insert(contents, space.path .. "/" .. name) end
+		table.insert(directories, space.path .. "/.")
+	end
+	return perform { { execute, contents }, { execute, directories } }
+end
+
+-- (waits)
+local function build_staged(place, name, build, options)
+	local root, wal_root = staged_paths(place)
+	local space <close>, message, code = workspace.create(root)
+	if not space then return nil, message, code end
+	local wal_space, ok
+	if wal_root then wal_space, message, code = workspace.create(wal_root) end
+	if wal_root and not wal_space then return nil, message, code end
+	local _ <close> = wal_space
+	local data = space.path .. "/" .. name
+	ok, message, code = build(data, wal_space and wal_space.path .. "/" .. name, space.path)
+	if ok and options and options.automatic then ok, message, code = fs.write(data .. AUTOMATIC, "", { mode = "0600" }) end
+	if ok then ok, message, code = hand_over(place, { space, wal_space }) end
+	return ok, (wal_space or space):reword(space:reword(message)), code
 end
 
 ---(waits) Replaces the staged data with what `build` writes to the directories that it is given, and flushes it. These
@@ -140,17 +179,10 @@ function installer.stage(place, cluster_id, build, options)
 	if not ok then return nil, message, code end
 	discard_restoring(place.path .. "/member")
 	discard_restoring(place.wal)
-	local root, wal_root = staged_paths(place)
-	local data, wal = staged_paths(place, "tmp-" .. crypto.hex(crypto.random(4)))
+	local name = "tmp-" .. crypto.hex(crypto.random(4))
+	local data, wal = staged_paths(place, name)
 	local final_data, final_wal = staged_paths(place, etcd.hex(cluster_id))
-	ok, message, code = fs.mkdir(root, PRIVATE)
-	if ok and wal_root then ok, message, code = fs.mkdir(wal_root, PRIVATE) end
-	if ok then ok, message, code = build(data, wal, root) end
-	if ok and options and options.automatic then
-		ok, message, code = fs.write(data .. AUTOMATIC, "", { mode = "0600", inherit = true })
-	end
-	local owner = ok and proc.uid() == 0 and fs.stat(place.path, { follow = true })
-	if owner then ok, message, code = execute { "chown", "-R", "--", owner.uid .. ":" .. owner.gid, root, wal_root } end
+	ok, message, code = build_staged(place, name, build, options)
 	if ok then ok, message, code = walk(data, fs.sync) end
 	if ok and wal then ok, message, code = walk(wal, fs.sync) end
 	if ok and wal then ok, message, code = fs.rename(wal, final_wal) end

@@ -5,7 +5,9 @@
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local database = require "etcd.storage.database"
+local fs = require "core.fs"
 local garbage = require "util.garbage"
+local privilege = require "core.privilege"
 local protobuf = require "etcd.protobuf"
 local task = require "core.task"
 
@@ -66,9 +68,9 @@ end
 ---@return SortedRun
 local function spilled(self, run)
 	local path = ("%s/keys-%s"):format(self.dir, crypto.hex(crypto.random(8)))
-	local file, count = check(io.open(path, "w+b")), 0
+	local file, count = check(privilege.open(path, "w+x")), 0
 	self.files[file] = true
-	os.remove(path)
+	fs.remove(path)
 	for key, location in run do
 		check(file:write(location, string.pack("<s4", key)))
 		count = count + 1
@@ -150,7 +152,7 @@ function live_keys.open(path, prefix, dir, run_length)
 	local self = setmetatable({ files = {}, dir = dir, yield_at = 0 }, { __close = close })
 	function self.next() return protected(self, read_next) end
 	return protected(self, function()
-		self.database = check(io.open(path, "rb"))
+		self.database = check(privilege.open(path))
 		self.files[self.database] = true
 		self.run = sort_rows(self, path, prefix, run_length and run_length * ENTRY_OVERHEAD or RUN_BYTES)
 		return self

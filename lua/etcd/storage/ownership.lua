@@ -4,6 +4,7 @@
 -- creates the directories. Whatever is created inside them takes their owner through the option `inherit` of core.fs.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
+local privilege = require "core.privilege"
 local proc = require "core.proc"
 local datadir = require "etcd.storage.datadir"
 local lazy = require "util.lazy"
@@ -41,9 +42,7 @@ end
 ---@return true?, string?, Code?
 function ownership.mkdir(path, data_dir)
 	local owner = not fs.stat(path) and ownership.owner(data_dir)
-	-- Below a directory of that user, a link could lead anywhere, and only `inherit` is safe.
-	local outside = owner and owner.uid ~= 0 and not tables.find(lineage(path), "uid", owner.uid)
-	if outside and fs.mkdir(path, { mode = "0700", inherit = true, owner = owner }) then return true end
+	if owner and owner.uid ~= 0 and fs.mkdir(path, { mode = "0700", inherit = true, owner = owner }) then return true end
 	return fs.mkdir(path, { mode = "0700", inherit = true }) -- root may also lack CAP_CHOWN
 end
 
@@ -85,23 +84,32 @@ function ownership.directories(policy)
 	local place, list = datadir.of(policy), {}
 	for _, directory in ipairs { place.path or false, place.wal_dir or false, policy.state_dir } do
 		local own = directory and fs.stat(directory, { follow = true }) and not ownership.shared(directory, policy)
-		if own and not tables.contains(list, resolved(directory)) then table.insert(list, resolved(directory)) end
+		local pin <close> = own and privilege.pin(directory) -- fails if a user's link leads out of that user's reach
+		if pin and not tables.contains(list, resolved(directory)) then table.insert(list, resolved(directory)) end
 	end
 	return list
 end
 
+-- (waits)
+local function chown_file(spec, path, mode)
+	local pin <close>, pinned = privilege.pin(path, mode)
+	if not pin then return nil, pinned end
+	local result, message = proc.run { "chown", "--", spec, pinned }
+	if result and result.status == 0 then return true end
+	return nil, result and result.stderr:match "[^\n]*" or message
+end
+
 local function chown(policy, owner)
-	-- "USER:" selects the user's login group. -h: links inside the state directory are not followed.
-	local spec = (owner:find ":" or owner:find "^%d+$") and owner or owner .. ":"
-	local command = { "chown", "-h", "--", spec, policy.etcd.data_dir .. "/.", policy.state_dir .. "/." }
+	local spec = (owner:find ":" or owner:find "^%d+$") and owner or owner .. ":" -- selects the user's login group
+	local ok, message = chown_file(spec, policy.etcd.data_dir .. "/.")
 	for _, name in ipairs(STATE_FILES) do
 		local path = policy.state_dir .. "/" .. name
-		if fs.stat(path) then command[#command + 1] = path end
+		if ok and (fs.stat(path) or {}).type == "file" then ok, message = chown_file(spec, path, "r+") end
 	end
-	local result, message = proc.run(command)
-	if result and result.status == 0 then return true end
+	if ok then ok, message = chown_file(spec, policy.state_dir .. "/.") end
+	if ok then return true end
 	return nil, ("--owner %s: cannot change the owner of %s and %s: %s"):format(owner, policy.etcd.data_dir,
-		policy.state_dir, result and result.stderr:match "[^\n]*" or message)
+		policy.state_dir, message)
 end
 
 ---(waits) Gives the data and state directories to `owner`, if set, and creates the parent of a separate WAL directory.

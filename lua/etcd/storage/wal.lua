@@ -6,6 +6,7 @@ local core = require "core.wal"
 local etcd = require "core.etcd"
 local fs = require "core.fs"
 local json = require "core.json"
+local privilege = require "core.privilege"
 local protobuf = require "etcd.protobuf"
 local tables = require "util.tables"
 
@@ -312,7 +313,7 @@ end
 ---@param path string
 ---@return boolean?
 function wal.has_records(path)
-	local file <close> = (fs.stat(path, { follow = true }) or {}).type == "file" and io.open(path, "rb") or nil
+	local file <close> = (fs.stat(path, { follow = true }) or {}).type == "file" and privilege.open(path) or nil
 	if not file then return nil end
 	local frame, failure = file:read(8)
 	if not failure then return (frame or ""):find "[^\0]" ~= nil end

@@ -37,7 +37,7 @@ local RECORDS = "/etc/etcd-start-guard"
 --
 -- A job without a record may also be ahead of a late mount. So it puts a fence (see etcd/storage/fence.lua) into an
 -- unmounted data directory that is empty, or has only the database of a failed start. That stops etcd only if it sees
--- the same directory.
+-- the same directory. Another user's link must not lead the fence into a directory of root's.
 local SCRIPT = ([[
 data=@data; wal=@wal; claim=$wal/claim.json; record=@record; found=; state=existing; peers=@peers;
 create() { test -e "$1" || { touch "$1" && sync "$1" @records; } 2>/dev/null || true; };
@@ -54,6 +54,7 @@ elif test -f "$claim" && ! test "$record.wal" -nt "$claim"; then
 elif @first && ! test -e "$record" && { test -w @records/. || ! { test -w "$data" || test -w @parent; }; }; then
 	state=; peers=; record=/dev/null; printf '%s\n' @blind >&2;
 	(test "$wal" = "$data/member/wal" && cd "$data" && ! mountpoint -q . && ! ls -d member/wal && ! ls -d proxy &&
+		{ test "$(pwd -P)" = "$data" || test -O @parent || test "$(stat -c %u .)" != 0; } &&
 		{ ! ls -d member || test -e member/snap/db; } && set -C && echo no data >proxy) >/dev/null 2>&1 || true;
 else printf '%s\n' @lost >&2; fi;
 create "$record";

@@ -1,0 +1,158 @@
+-- Root in a directory that another user fills with links.
+--
+-- Invariant: whatever root is asked to do below that directory, it neither changes nor reveals what only root can.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local privilege = require "core.privilege"
+local proc = require "core.proc"
+local scratch = require "spec.support.scratch"
+
+local NAMES = { "a", "b", "c" }
+local AS_USER = "setpriv --reuid=4001 --regid=4001 --clear-groups "
+
+local here
+
+local function sh(script)
+	local result = assert(proc.run { "sh", "-ec", 'cd "$0"; ' .. script:gsub("USER ", AS_USER), here.dir, timeout = 60 })
+	assert.equal(0, result.status, result.stderr)
+	return result.stdout
+end
+
+local function fingerprint()
+	return sh "find private public -printf '%p %i %u %m %s %T@\\n' | sort"
+end
+
+local function pick(list)
+	return list[math.random(#list)]
+end
+
+local function below(path, depth)
+	for _ = 1, depth do path = path .. "/" .. pick(NAMES) end
+	return path
+end
+
+local function plant_links()
+	local commands = {}
+	for i = 1, 12 do
+		local at = below(pick { "home", "home", "volume", "shared" }, math.random(2))
+		local start = pick { here.dir, here.dir, "..", "../..", here.dir .. "/home/..", "/proc/self/root" .. here.dir }
+		local target = below(start .. pick { "/private", "/public", "/volume", "/shared", "/home" }, math.random(0, 2))
+		commands[i] = math.random(4) == 1 and "mkdir " .. at or ("ln -s %s%s %s"):format(target, pick { "", "", "/" }, at)
+	end
+	sh(("rm -rf home/* volume/* shared/*; USER sh -c '%s; true'"):format(table.concat(commands, "; ")))
+end
+
+local OPERATIONS = {
+	fs.read, fs.remove, fs.rmdir, fs.sweep,
+	function(path) return table.concat(fs.list(path) or {}, " ") end,
+	function(path) return fs.write(path, "x", { inherit = true }) end,
+	function(path) return fs.create(path, "x") end,
+	function(path) return fs.rehearse(path, "x") end,
+	function(path) return fs.append(path, "x") end,
+	function(path) return fs.mkdir(path, { owner = "4001" }) end,
+	function(path) return fs.rename(path, below(here:path "home", math.random(3))) end,
+	function(path)
+		local lock <close> = fs.lock(path)
+		return lock ~= nil
+	end,
+	function(path)
+		local file <close> = privilege.open(path, pick { "r", "r+", "w+x" })
+		return file and file:read "a", file and file:write "x"
+	end,
+}
+
+local function root_it(name, test)
+	it(name, function()
+		if proc.uid() ~= 0 then pending "only root can become another user" end
+		here = scratch.new { in_memory = true }
+		finally(function() here:remove() end)
+		sh [[chmod 755 .; mkdir -m 755 home volume public public/a; mkdir -m 700 private; mkdir -m 755 private/a
+			for f in private/b private/a/b private/SECRET public/b public/a/b; do echo SECRET >$f; done
+			chmod 600 public/b public/a/b; chown 4001:4001 home volume; mkdir -m 2775 shared; chgrp 4001 shared]]
+		test()
+	end)
+end
+
+describe("root in another user's directory", function()
+	root_it("does nothing through random links that this user could not do", function()
+		local before, succeeded = fingerprint(), 0
+		for seed = 1, 40 do
+			math.randomseed(seed)
+			plant_links()
+			for _ = 1, 150 do
+				local path = below(here:path "home", math.random(3)) .. pick { "", "", "", "/" }
+				local result = OPERATIONS[math.random(#OPERATIONS)](path)
+				assert(not tostring(result):find "SECRET", ("seed %d: %s reveals a secret"):format(seed, path))
+				succeeded = succeeded + (result == true and 1 or 0)
+			end
+			assert.equal(before, fingerprint(), "seed " .. seed)
+		end
+		assert.is_true(succeeded > 500)
+	end)
+
+	root_it("is not misled by a directory that becomes a link meanwhile", function()
+		sh "USER mkdir home/dir; USER ln -s ../private home/link"
+		local before, outcomes = fingerprint(), {}
+		local swapper <close> = assert(proc.spawn { function()
+			while true do
+				for _, name in ipairs { "dir", "link" } do
+					os.rename(here:path "home/" .. name, here:path "home/a")
+					os.rename(here:path "home/a", here:path "home/" .. name)
+				end
+			end
+		end })
+		for _ = 1, 20000 do
+			local _, _, code = fs.write(here:path "home/a/b", "x")
+			outcomes[code or "ok"] = (outcomes[code or "ok"] or 0) + 1
+			if math.min(outcomes.ok or 0, outcomes.denied or 0) >= 200 then break end
+		end
+		swapper:kill "KILL"
+		swapper:wait()
+		assert.equal(before, fingerprint())
+	end)
+
+	root_it("names the link and its owner in a refusal", function()
+		sh "USER ln -s ../private home/state"
+		local _, message, code = fs.write(here:path "home/state/b", "x")
+		assert.matches('the link "state" can be changed by uid 4001', message, 1, true)
+		assert.equal("denied", code)
+		assert.equal("SECRET\n", fs.read(here:path "private/b"))
+	end)
+
+	root_it("keeps its rights behind a link to a directory in which that user can write", function()
+		for _, target in ipairs { "volume", "shared" } do
+			sh(("ln -sfn ../%s home/data; chown -R 4001:4001 home; mkdir -m 700 home/data/member"):format(target))
+			assert(fs.write(here:path "home/data/member/db", "x", { mode = "0600" }))
+			assert.equal("x", fs.read(here:path "home/data/member/db"))
+			assert.same({ "member" }, fs.list(here:path "home/data"))
+		end
+	end)
+
+	root_it("follows a link that its owner cannot replace", function()
+		sh "ln -s private data; chown -h 4001 data"
+		assert.equal("SECRET\n", fs.read(here:path "data/b"))
+	end)
+
+	root_it("follows its own link, until that is renamed", function()
+		sh "ln -s ../private/b home/key"
+		assert.equal("SECRET\n", fs.read(here:path "home/key"))
+		sh [[until test "$(stat -c %y home/key)" != "$(stat -c %z home/key)"; do mv home/key home/x; mv home/x home/key; done]]
+		assert.equal("denied", select(3, fs.read(here:path "home/key")))
+	end)
+
+	root_it("reads a volume as the kubelet projects it", function()
+		sh [[mkdir -p secret/..2027; cd secret; echo key >..2027/tls.key; chmod 400 ..2027/tls.key
+			ln -s ..2027 ..data_tmp; mv ..data_tmp ..data; ln -s ..data/tls.key tls.key; chgrp -R 4001 .]]
+		for _, mode in ipairs { "0777", "1777", "2777", "3777" } do
+			sh("chmod " .. mode .. " secret")
+			assert.equal("key\n", fs.read(here:path "secret/tls.key"))
+		end
+	end)
+
+	root_it("does not write in place through a hard link to its own file", function()
+		sh "ln private/b home/b"
+		assert.equal("denied", select(3, fs.append(here:path "home/b", "x")))
+		assert(fs.write(here:path "home/b", "x"))
+		assert.equal("SECRET\n", fs.read(here:path "private/b"))
+	end)
+end)

@@ -1,0 +1,339 @@
+/* path.c - resolves paths for every file operation.
+ *
+ * Invariant: a link that another user can change gives root no access that this user lacks.
+ *
+ * Root takes that user's rights at such a link.  It gets its own back only in a directory that the
+ * user controls, because the link could as well have been that directory.  Each directory that
+ * another user can replace is held open, so the result cannot be redirected afterwards.
+ * SPDX-License-Identifier: MIT
+ */
+#include "os/path.h"
+#include "runtime/core.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#define LINKS_MAX 40
+
+struct walk {
+	struct path *path;
+	enum path_end end;
+	char rest[PATH_MAX]; /* what is left to resolve */
+	size_t own;          /* how many bytes at its end the actor has not written */
+	size_t entry;        /* where the current component begins in path->name */
+	struct stat parent;  /* the directory that holds this component */
+	struct credentials actor;
+	int links;
+	bool root, done;
+};
+
+static char explanation[NAME_MAX + 160];
+
+static bool stop(int error)
+{
+	errno = error;
+	return false;
+}
+
+static void rebase(struct path *p, int dir, const char *name)
+{
+	size_t n = strlen(p->base);
+
+	if (dir == AT_FDCWD || snprintf(p->base + n, sizeof p->base - n, "%s/", p->name) < 0)
+		*p->base = '\0';
+	close_fd(&p->dir);
+	p->dir = dir;
+	snprintf(p->name, sizeof p->name, "%s", name);
+}
+
+static bool begin(struct walk *w)
+{
+	bool absolute = *w->rest == '/';
+
+	rebase(w->path, AT_FDCWD, absolute ? "/" : "");
+	return stat(absolute ? "/" : ".", &w->parent) == 0;
+}
+
+/* Move the next component from w->rest to the name.  After a final slash, that is ".". */
+static bool shift(struct walk *w)
+{
+	const char *start = w->rest + strspn(w->rest, "/"), *end = start + strcspn(start, "/");
+	size_t n = (size_t)(end - start);
+	char *name = w->path->name;
+
+	w->entry = strlen(name);
+	if (w->entry + n + sizeof "./" > PATH_MAX)
+		return stop(ENAMETOOLONG);
+	snprintf(name + w->entry, PATH_MAX - w->entry, "%.*s", n ? (int)n : 1, n ? start : ".");
+	if (w->end == PATH_ENTRY && !end[strspn(end, "/")])
+		end = "";
+	memmove(w->rest, end, strlen(end) + 1);
+	return true;
+}
+
+/* Return who can replace an entry of the current directory; entry is NULL if it is missing. */
+static struct user holder_of(const struct walk *w, const struct stat *entry)
+{
+	struct user none = { 0, 0 }, writer = w->root ? user_writer(&w->parent) : none;
+
+	if (!writer.uid || w->parent.st_uid != 0 || !entry)
+		return writer;
+	if (entry->st_uid != 0)
+		return user_owner(entry);
+	return w->parent.st_mode & S_ISVTX ? none : writer;
+}
+
+/* Return on whose word a link stands.  Nobody can forge a link of root's, but the owner of its
+ * directory can give it another name, which changes its ctime. */
+static struct user author_of(const struct walk *w, const struct stat *link)
+{
+	bool untouched = link->st_ctim.tv_sec == link->st_mtim.tv_sec &&
+			 link->st_ctim.tv_nsec == link->st_mtim.tv_nsec;
+
+	if (!w->path->holder.uid)
+		return w->path->holder;
+	return user_owner(link->st_uid != 0 || untouched ? link : &w->parent);
+}
+
+static bool act_as(struct walk *w, struct user user)
+{
+	struct path *p = w->path;
+
+	if (!p->actor.uid || strlen(w->rest) < w->own)
+		w->own = strlen(w->rest);
+	if (p->actor.uid)
+		return p->actor.uid == user.uid || stop(EACCES);
+	p->actor = user;
+	fit(explanation, sizeof explanation,
+	    " (the link \"%s\" can be changed by uid %u, so root follows it with that user's "
+	    "rights; remove the link, or name its target instead)",
+	    p->name + w->entry, (unsigned)user.uid);
+	user_credentials(user, &w->actor);
+	/* Without CAP_SETUID, path_enter fails unless the link ends in a directory of the user. */
+	user_assume(&w->actor);
+	return true;
+}
+
+/* fd is the link if another user can replace it, and otherwise -1. */
+static bool follow(struct walk *w, const struct stat *link, int fd)
+{
+	struct path *p = w->path;
+	struct user author = author_of(w, link);
+	char target[PATH_MAX];
+
+	p->squatted = w->end == PATH_REPLACE && !*w->rest && (w->parent.st_mode & S_IWOTH) &&
+		      link->st_uid != geteuid() && link->st_uid != w->parent.st_uid;
+	if (p->squatted)
+		return stop(EACCES);
+	if (++w->links > LINKS_MAX)
+		return stop(ELOOP);
+	ssize_t n = readlinkat(fd < 0 ? p->dir : fd, fd < 0 ? p->name : "", target, sizeof target);
+	if (n < 0 || (author.uid && !act_as(w, author)))
+		return false;
+	if ((size_t)n + strlen(w->rest) >= sizeof w->rest)
+		return stop(ENAMETOOLONG);
+	memmove(w->rest + n, w->rest, strlen(w->rest) + 1);
+	memcpy(w->rest, target, (size_t)n);
+	p->name[w->entry] = '\0';
+	return *w->rest != '/' || begin(w);
+}
+
+/* Enter the directory that the name ends in.  Takes over *fd, which is that directory or -1. */
+static bool descend(struct walk *w, const struct stat *st, int *fd)
+{
+	struct path *p = w->path;
+
+	if (!S_ISDIR(st->st_mode))
+		return stop(ENOTDIR);
+	/* The owner of a directory can use its links without access to its parents. */
+	if (*fd < 0 && w->root && st->st_uid != 0 &&
+	    (*fd = openat(p->dir, p->name, O_PATH | O_DIRECTORY | O_CLOEXEC)) < 0)
+		return false;
+	if (*fd >= 0)
+		rebase(p, *fd, "");
+	else
+		memcpy(p->name + strlen(p->name), "/", sizeof "/");
+	*fd = -1;
+	w->parent = *st;
+	if (p->actor.uid && strlen(w->rest) <= w->own && !strstr(w->rest, "/../") &&
+	    user_controls(&w->actor, st)) {
+		user_restore();
+		p->actor.uid = 0;
+		*explanation = '\0';
+	}
+	return true;
+}
+
+static bool is_magic(const struct stat *link)
+{
+	struct stat self;
+
+	return lstat("/proc/self", &self) == 0 && self.st_dev == link->st_dev;
+}
+
+/* Go on from an entry that exists. */
+static bool pass(struct walk *w, struct stat *st, int *fd)
+{
+	struct path *p = w->path;
+	bool last = !*w->rest;
+
+	if (S_ISLNK(st->st_mode)) {
+		if (!is_magic(st) || (last && w->end == PATH_REPLACE))
+			return follow(w, st, *fd);
+		if (p->actor.uid) /* it may lead to what this process has open */
+			return stop(EACCES);
+		close_fd(fd);
+		p->magic = last;
+		if (fstatat(p->dir, p->name, st, 0) != 0)
+			return false;
+	}
+	w->done =
+	    last && !(p->actor.uid && S_ISDIR(st->st_mode) && strcmp(p->name + w->entry, ".") != 0);
+	return w->done || descend(w, st, fd);
+}
+
+static bool step(struct walk *w)
+{
+	struct path *p = w->path;
+	struct stat st;
+	int fd = -1;
+
+	if (!shift(w))
+		return false;
+	bool found = fstatat(p->dir, p->name, &st, AT_SYMLINK_NOFOLLOW) == 0;
+	p->holder = holder_of(w, found ? &st : NULL);
+	if (!p->writer.uid)
+		p->writer = p->holder;
+	w->done = !*w->rest && (!found || w->end == PATH_ENTRY || S_ISREG(st.st_mode));
+	if (w->done || !found)
+		return w->done;
+	if (p->holder.uid) /* O_DIRECTORY triggers an automount */
+		fd = openat(p->dir, p->name,
+		    O_PATH | O_NOFOLLOW | O_CLOEXEC | (S_ISDIR(st.st_mode) ? O_DIRECTORY : 0));
+	bool ok = (!p->holder.uid || (fd >= 0 && fstat(fd, &st) == 0)) && pass(w, &st, &fd);
+	close_fd(&fd);
+	return ok;
+}
+
+bool path_resolve(const char *text, enum path_end end, struct path *p)
+{
+	struct walk w = { .path = p, .end = end, .root = geteuid() == 0 };
+	size_t n = strlen(text);
+
+	*p = (struct path){ .dir = AT_FDCWD };
+	*explanation = '\0';
+	if (n == 0 || n >= PATH_MAX)
+		return stop(n ? ENAMETOOLONG : ENOENT);
+	if (!w.root && end != PATH_REPLACE) {
+		memcpy(p->name, text, n + 1);
+		return true;
+	}
+	memcpy(w.rest, text, n + 1);
+	bool ok = begin(&w);
+	while (ok && !w.done)
+		ok = step(&w);
+	user_restore();
+	return ok;
+}
+
+bool path_enter(const struct path *p)
+{
+	struct credentials actor;
+
+	if (!p->actor.uid)
+		return true;
+	user_credentials(p->actor, &actor);
+	return user_assume(&actor);
+}
+
+bool path_spell(const struct path *p, char text[PATH_MAX])
+{
+	/* Without /proc, as in a bare chroot, only links that are already there are noticed. */
+	int n = p->dir >= 0 && access("/proc/self/fd", F_OK) == 0
+		    ? snprintf(text, PATH_MAX, "/proc/self/fd/%d/%s", p->dir, p->name)
+		    : snprintf(text, PATH_MAX, "%s%s", p->base, p->name);
+
+	return n < PATH_MAX || stop(ENAMETOOLONG);
+}
+
+void path_close(struct path *p)
+{
+	user_restore();
+	close_fd(&p->dir);
+}
+
+static bool kernel_protects_hard_links(void)
+{
+	int fd = open("/proc/sys/fs/protected_hardlinks", O_RDONLY | O_CLOEXEC);
+	char setting;
+	bool off = fd >= 0 && read(fd, &setting, 1) == 1 && setting == '0';
+
+	close_fd(&fd);
+	return !off;
+}
+
+/* Return whether the holder of a name may have made it as a hard link to another's file.  Backups
+ * often have such links, so reads rely on the kernel's protection if that is enabled. */
+static bool may_be_planted(const struct path *p, int fd, int flags)
+{
+	struct stat file, entry;
+
+	if (fstat(fd, &file) != 0 || S_ISDIR(file.st_mode) || file.st_uid == p->holder.uid)
+		return false;
+	/* The holder could remove the name again, so the count comes from a second lookup. */
+	if (fstatat(p->dir, p->name, &entry, AT_SYMLINK_NOFOLLOW) == 0 &&
+	    entry.st_ino == file.st_ino && entry.st_nlink == 1)
+		return false;
+	return (flags & O_ACCMODE) != O_RDONLY ||
+	       (!(file.st_mode & S_IROTH) && !kernel_protects_hard_links());
+}
+
+static int open_entered(const struct path *p, int flags, mode_t mode)
+{
+	bool exposed = (p->holder.uid || p->actor.uid) && !p->magic;
+	int fd;
+
+	flags |= O_CLOEXEC | O_NOCTTY | (exposed ? O_NOFOLLOW : 0);
+	do
+		fd = openat(p->dir, p->name, flags, mode);
+	while (fd < 0 && errno == EINTR);
+	if (fd < 0 || !exposed || p->actor.uid || (flags & O_EXCL) || !may_be_planted(p, fd, flags))
+		return fd;
+	close(fd);
+	fit(explanation, sizeof explanation,
+	    " (it is a hard link in a directory that another user can change; replace it with a "
+	    "copy)");
+	errno = EACCES;
+	return -1;
+}
+
+int path_open_mode(const char *text, int flags, mode_t mode, struct path *p)
+{
+	enum path_end end = flags & (O_NOFOLLOW | O_EXCL) ? PATH_ENTRY : PATH_FOLLOW;
+	struct path unused;
+
+	p = p ? p : &unused;
+	int fd = path_resolve(text, end, p) && path_enter(p) ? open_entered(p, flags, mode) : -1;
+	path_close(p);
+	return fd;
+}
+
+struct user path_writer(const char *text)
+{
+	struct path p;
+	struct stat st;
+
+	if (path_resolve(text, PATH_FOLLOW, &p) && geteuid() == 0 && !p.writer.uid &&
+	    fstatat(p.dir, p.name, &st, 0) == 0)
+		p.writer = user_writer(&st);
+	path_close(&p);
+	return p.writer;
+}
+
+const char *path_explain(int error)
+{
+	return error == EACCES || error == EPERM ? explanation : "";
+}
