@@ -53,9 +53,10 @@ end
 ---Reads and normalizes a text file. The error message names the file, and the limit if the file exceeds it.
 ---@param path string
 ---@param limit integer?  maximum size in bytes; default 16 MiB
+---@param user User?  with whose rights root reads it
 ---@return string? text, string? message, Code? code  the code is "missing" if the file does not exist
-function textfile.read(path, limit)
-	local bytes, message, code = fs.read(path, limit or DEFAULT_LIMIT)
+function textfile.read(path, limit, user)
+	local bytes, message, code = fs.read(path, limit or DEFAULT_LIMIT, user and { user = user })
 	if not bytes then return nil, message, code end
 	return textfile.normalize(bytes, path)
 end

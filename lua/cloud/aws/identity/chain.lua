@@ -45,7 +45,8 @@ end
 local function own_keys(profile, name)
 	if profile.keys then return of_file(profile.keys, name, "credentials") end
 	if profile.credential_process then
-		return process.get(profile.credential_process, ("credential_process of the profile %q"):format(name))
+		return process.get(profile.credential_process, ("credential_process of the profile %q"):format(name),
+			profile[profiles.AUTHOR])
 	end
 	return of_file(profile.config_keys, name, "config")
 end
@@ -135,6 +136,7 @@ function resolve(all, name, seen)
 	if is_source and (profile.keys or profile.config_keys) then return own_keys(profile, name) end
 	if profile.role_arn and profile.web_identity_token_file then
 		return sts.web_identity { role = profile.role_arn, file = profile.web_identity_token_file,
+			user = profile[profiles.AUTHOR],
 			session = profile.role_session_name, source = ("the web identity of the profile %q"):format(name) }
 	elseif profile.role_arn then
 		return role(all, name, seen)

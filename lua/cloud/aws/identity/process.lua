@@ -51,14 +51,15 @@ end
 -- (waits) Runs the program.  Messages do not show its arguments, which may contain a password.
 ---@param command string
 ---@param source string  for messages
+---@param user User?  as whom root runs it
 ---@return Keys|nil, string?, Code?
-function process.get(command, source)
+function process.get(command, source, user)
 	local words, why = process.words(command)
 	if not words or not words[1] then
 		return nil, ("cannot get AWS credentials from %s: %s"):format(source, why or "the command is empty"), "usage"
 	end
 	local what = ("%s (%s)"):format(source, words[1])
-	words.timeout = PATIENCE
+	words.timeout, words.user = PATIENCE, user
 	local result, code
 	result, why, code = proc.run(words)
 	if not result then return nil, ("cannot get AWS credentials from %s: %s"):format(what, why), code end

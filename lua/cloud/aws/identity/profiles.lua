@@ -11,6 +11,7 @@ local check = require "util.check"
 local fs = require "core.fs"
 local getenv = require "util.getenv"
 local log = require "core.log"
+local privilege = require "core.privilege"
 local proc = require "core.proc"
 local tables = require "util.tables"
 local task = require "core.task"
@@ -19,6 +20,8 @@ local textfile = require "util.textfile"
 ---@alias AwsProfileSource {credentials_file: string?, profile: string?}
 
 local profiles = {}
+
+profiles.AUTHOR = 0 -- the key of the User with whose rights root uses the commands and files that a profile names
 
 local LIMIT = 1 << 20 -- bytes of a file
 local SETTINGS_MAX_AGE = 5 -- seconds
@@ -163,7 +166,13 @@ local function sections_of(path, named)
 		return {}
 	end
 	hide(text)
-	return profiles.parse(text, path)
+	local sections
+	sections, why, code = profiles.parse(text, path)
+	-- systemd gives the commands that it runs as root the HOME of the unit's user.
+	local owner = not named and proc.uid() == 0 and fs.stat(home(), { follow = true })
+	local author = owner and owner.uid ~= 0 and privilege.writer(home()) or nil
+	for _, section in pairs(sections or {}) do section[profiles.AUTHOR] = author end
+	return sections, why, code
 end
 
 -- Take a pair of keys, or what there is of one, out of a section, with the token that belongs to it -> keys | nil

@@ -66,7 +66,7 @@ function sts.assume(o, from)
 end
 
 local function token_of(o)
-	local text, why, code = textfile.read(o.file, TOKEN_MOST)
+	local text, why, code = textfile.read(o.file, TOKEN_MOST, o.user)
 	text = text and text:gsub("%s+$", "")
 	if text and text ~= "" then
 		log.secret(text)
@@ -78,7 +78,7 @@ end
 
 -- (waits) Assumes a role with the token in a file.  The file is renewed by another program, so it is read each time,
 -- and once more where the token was too old.  The request is not signed.
----@param o {role: string, file: string, session: string?, source: string}
+---@param o {role: string, file: string, user: User?, session: string?, source: string}
 ---@return Keys|nil, string?, Code?
 function sts.web_identity(o)
 	local function unsigned() return false end

@@ -52,6 +52,24 @@ describe("the shared files", function()
 		here:remove()
 	end)
 
+	it("give root only the rights of the user in whose home directory it finds them", function()
+		if proc.uid() ~= 0 then pending "only root can become another user" end
+		assert(fs.mkdir(here:path "home", { owner = "4001" }))
+		local config = here:write("home/.aws/config", ([[
+			[default]
+			credential_process = sh -c 'printf "$0" $(id -u)' '{"Version": 1, "AccessKeyId": "UID%%s", "SecretAccessKey": "hush"}'
+			[profile token]
+			role_arn = arn:aws:iam::123456789012:role/etcd
+			web_identity_token_file = %s]]):format(here:write("token", "", "0600")))
+		local env = { HOME = here:path "home" }
+		restore = fake.environment(env)
+		assert.equal("UID4001", assert(chain.profile()).access_key)
+		env.AWS_PROFILE = "token"
+		assert.matches("Permission denied", (select(2, chain.profile())))
+		env.AWS_PROFILE, env.AWS_CONFIG_FILE = nil, config
+		assert.equal("UID0", assert(chain.profile()).access_key)
+	end)
+
 	it("say what they say to the AWS CLI", function()
 		if not fs.stat(MOTO .. "/pins") then return pending "no botocore in the cache (tools/python/install moto)" end
 		local seed = tonumber(os.getenv "SEED") or 1
