@@ -23,6 +23,7 @@ local redaction = require "launch.redaction"
 ---@field argv string[]?  replaces the policy's; a rollback also replaces `env` and the configuration `file`
 ---@field env table<string, string|false>?
 ---@field file {path: string, text: string}?
+---@field author User?  whom root must become first
 ---@field reason string?  why the policy's command was not chosen
 
 local chooser = {}
@@ -47,7 +48,11 @@ local function after_rejection(record, f, wanted)
 	local good = rejected and chooser.may_roll_back(record, f, wanted)
 		and redaction.restore(record.confirmed.launch, wanted)
 	return good and { kind = "rollback", argv = good.argv, env = pending.with_membership(good, wanted), file = good.file,
-		reason = record.rejected.reason }
+		reason = record.rejected.reason, author = record.confirmed.launch.author }
+end
+
+local function author_of(good)
+	return good and good.launch and good.launch.author
 end
 
 local function minor_in_use(good, f)
@@ -67,15 +72,16 @@ local function after_version_conflict(good, f, inputs)
 	local reason = ("etcd %s is installed, but this node's cluster runs version 3.%d; install etcd 3.%d or the next minor "
 		.. "version"):format(inputs.installed, in_use, in_use)
 	if inputs.previous and (minor(good.version) or 0) >= in_use then
-		return { kind = "previous binary", argv = inputs.previous, reason = reason }
+		return { kind = "previous binary", argv = inputs.previous, reason = reason, author = author_of(good) }
 	end
 	return skips and not f.cluster and { kind = "none", reason = reason } -- if a cluster responds, the gate refuses
 end
 
 local function after_exec_failure(record, f, inputs)
 	if f.data_dir.state ~= "member" then return nil end
-	local argv = inputs.exec_failed.last_usable and record.exec or inputs.previous
-	if argv then return { kind = "previous command line", argv = argv } end
+	local argv, author = inputs.previous, author_of(record.last_good)
+	if inputs.exec_failed.last_usable and record.exec then argv, author = record.exec, record.exec_author end
+	if argv then return { kind = "previous command line", argv = argv, author = author } end
 	return not record.exec and inputs.exec_failed.owns_data and { kind = "PATH", argv = { "etcd" } }
 end
 

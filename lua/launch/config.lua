@@ -121,8 +121,9 @@ local function members_to_list(allowed, facts, members, my_id)
 	return (allowed.without_peers or own.started and own.name ~= facts.me.name) and { own } or members
 end
 
-local function start(allowed, facts, policy, last)
-	local data = facts.data_dir
+local function start(allowed, facts, policy, state)
+	local data, last, author = facts.data_dir, nil, nil
+	if state then last, author = state:last() end
 	local cluster_id = allowed.cluster_id or data.cluster_id
 	local my_id = allowed.member_id or data.member_id
 	local cluster = find_cluster(facts, cluster_id)
@@ -130,7 +131,7 @@ local function start(allowed, facts, policy, last)
 	last = #members == 0 and usable(last, facts, cluster_id) or nil
 	local me, why, code = known_me(facts, members, my_id)
 	if not me then
-		if last then return last end
+		if last and not author then return last end
 		return nil, why, code
 	end
 	local seen = setmetatable({ me = me }, { __index = facts })
@@ -176,7 +177,7 @@ function config.make(permit, action, facts, policy, state)
 		if not me then return nil, why, code end
 		return new(late or allowed, facts, policy)
 	end
-	return start(allowed, facts, policy, state and state:last())
+	return start(allowed, facts, policy, state)
 end
 
 local NOBODY = { name = "", peer_urls = {} }

@@ -6,6 +6,7 @@
 local crypto = require "core.crypto"
 local fs = require "core.fs"
 local log = require "core.log"
+local privilege = require "core.privilege"
 local proc = require "core.proc"
 local state_file = require "util.state_file"
 
@@ -25,9 +26,10 @@ local RELOAD_PATIENCE = 30 -- seconds; what hangs there must not keep etcd from 
 ---@field owner string|{uid: integer, gid: integer}|nil
 
 local function state_of(path)
-	local text, why, code = fs.read(path)
+	local pin <close>, pinned = privilege.pin(path) -- or one file's text could get another's owner and mode
+	local text, why, code = fs.read(pin and pinned or path)
 	if not text and code ~= "missing" then return nil, why, code end
-	local stat = text and fs.stat(path, { follow = true })
+	local stat = text and pin and fs.stat(pinned, { follow = true })
 	if not stat then return {} end
 	local owner = proc.uid() == 0 and { uid = stat.uid, gid = stat.gid } or nil -- only root can set it
 	return { text = text, mode = ("%04o"):format(stat.mode), owner = owner }
@@ -113,7 +115,7 @@ local function is_replacement(one)
 end
 
 -- What another user has written there is not followed: it names files to write and programs to run.
-local function read(journal)
+local function read(journal, origin)
 	local stat = fs.stat(journal)
 	if not stat then return nil end
 	if stat.uid ~= proc.uid() then
@@ -121,7 +123,7 @@ local function read(journal)
 			.. "etcd-bootstrap as that user"):format(journal, stat.uid))
 		return nil
 	end
-	local list, why, problem = state_file.read(journal)
+	local list, why, problem = state_file.read(journal, origin)
 	if problem == "unsupported" then log.warn(why) end
 	if not list then return nil end
 	for _, one in ipairs(list) do
@@ -157,9 +159,12 @@ end
 -- (waits) Finishes what a run that was killed has begun, or undoes it where it is out of date by now.
 ---@param journal string
 ---@param outdated (fun(): boolean)?
+---@return Replacement[]?  left to the caller, because another user could have put that journal in its place
 function files.resume(journal, outdated)
-	local list = read(journal)
+	local origin = {}
+	local list = read(journal, origin)
 	if not list then return end
+	if origin.author then return fs.remove(journal) and list end
 	local fine, why = false, "they were written for existing data, but the data directory is now empty"
 	if not (outdated and outdated()) then fine, why = renew(list) end
 	if fine then

@@ -1,17 +1,22 @@
 -- launches.lua - the record of etcd's launches. Only this file reads and writes its keys in the state directory.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
+local privilege = require "core.privilege"
 local redaction = require "launch.redaction"
+local tables = require "util.tables"
 
 ---@class Launches
 ---@field running Launch?  of the last start
 ---@field exec string[]?  the policy's command line at that start, before a job or a rollback replaced it
+---@field exec_author User?  as for a launch
 ---@field last_good LastGood?  etcd was last healthy with it, on this member's data
 ---@field confirmed {launch: Launch, version: string?}?  the target of a rollback, if rollbacks are enabled. It follows
 ---`last_good` only once a restart has passed its checks, and remains when the member is removed for a repair.
 ---@field rejected {launch: Launch, reason: string}?  etcd does not work with it, so `confirmed` replaces it
 
 local launches = {}
+
+launches.BINARY = "/etcd.previous" -- the copy of a replaced binary, in root_state.directory
 
 local function has_tables(value, ...)
 	for _, key in ipairs { ... } do
@@ -20,20 +25,29 @@ local function has_tables(value, ...)
 	return true
 end
 
-local function valid(launch)
-	return has_tables(launch, "env", "programs", "ca") and not check.argv(launch.argv) and launch or nil
+-- Returns a valid launch with its author, which stays with it if root stores it under another key.
+local function valid(state, launch, author)
+	if not has_tables(launch, "env", "programs", "ca") or check.argv(launch.argv) then return nil end
+	local binary = state.dir and state.dir .. launches.BINARY
+	launch.author = author or launch.author or tables.contains(launch.argv, binary) and privilege.writer(binary) or nil
+	return launch
 end
 
 ---Returns the record, without the parts that are damaged.
 ---@param state State
 ---@return Launches
 function launches.read(state)
-	local record = { running = valid(state:recall "launch"), exec = state:recall "exec" }
-	local good, fallback = state:recall "last_good", state:recall "fallback"
-	record.last_good = has_tables(good, "instances", "settings", "outputs", "jobs") and valid(good.launch) and good or nil
-	if has_tables(fallback, "good") and valid(fallback.good) then
+	local record = { running = valid(state, state:recall "launch") }
+	record.exec, record.exec_author = state:recall "exec"
+	local good, good_author = state:recall "last_good"
+	record.last_good = has_tables(good, "instances", "settings", "outputs", "jobs")
+		and valid(state, good.launch, good_author) and good or nil
+	local fallback, author = state:recall "fallback"
+	local outranked = author and record.last_good and not good_author -- by root's own record
+	if has_tables(fallback, "good") and not outranked and valid(state, fallback.good, author) then
 		record.confirmed = { launch = fallback.good, version = fallback.version }
-		record.rejected = valid(fallback.rejected) and { launch = fallback.rejected, reason = tostring(fallback.reason) }
+		record.rejected = valid(state, fallback.rejected, author)
+			and { launch = fallback.rejected, reason = tostring(fallback.reason) }
 	end
 	return record
 end

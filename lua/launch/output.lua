@@ -12,6 +12,8 @@ local template = require "config.template"
 
 local output = {}
 
+local unfinished = {} -- the paths that an untrusted journal names, which are written and reloaded again
+
 -- /dev/stdout is a link, to a file perhaps, which a write would replace.
 local function is_device(path)
 	return path:find "^/dev/" and not path:find "^/dev/shm/"
@@ -128,11 +130,11 @@ end
 -- The outputs to make.  With o.last, an output that cannot be made becomes what it was; with o.may_lack, one that
 -- never was is left out.
 local function prepare_all(config, specs, o)
-	local list = {}
+	local list, printed = {}, o.printed or o.last and o.last["-"]
 	for _, spec in ipairs(specs) do
 		local todo, why, code = prepare(config, spec)
 		local adapted = todo and todo.text:find "kind: Pod"
-			and metrics_port.withdraw(config, todo.text, todo.old or spec.path == "-" and o.last and o.last["-"] or nil)
+			and metrics_port.withdraw(config, todo.text, todo.old or spec.path == "-" and printed or nil)
 		if adapted then todo, why, code = prepare(adapted, spec) end
 		local how
 		if not todo and o.last then todo, how = as_before(spec, o.last) end
@@ -168,9 +170,11 @@ local function changes(list)
 		local spec = todo.spec
 		if spec.path == "-" then
 			shown = todo.text
-		elseif todo.old == todo.text and fs.fits(spec.path, { mode = spec.mode, owner = spec.owner }) then
+		elseif todo.old == todo.text and not unfinished[spec.path]
+			and fs.fits(spec.path, { mode = spec.mode, owner = spec.owner }) then
 			log.info(("output %s is unchanged"):format(spec.path))
 		elseif todo.text ~= "" then -- which means: nothing for this output
+			unfinished[spec.path] = nil
 			changed[#changed + 1] = {
 				path = spec.path, reload = spec.reload, new = { text = todo.text, mode = spec.mode, owner = spec.owner },
 			}
@@ -199,8 +203,9 @@ end
 -- (waits) "" from a template means: nothing for this output.
 ---@param config Config
 ---@param specs table[]  policy.output
----@param o {last: table<string, string>?, may_lack: boolean?, journal: string?}?  where intact data is to be started:
---- what the outputs were at the last start, by path; whether etcd can do without one.  The journal of files.replace
+---@param o {last: table<string, string>?, printed: string?, may_lack: boolean?, journal: string?}?  for a start of
+--- intact data: the outputs of the last start that may be reused, by path; its standard output, even if that may not;
+--- whether etcd can do without an output. The journal of files.replace
 ---@return true|nil, any, Code?  and what to remember, texts by path; or nil, message, code
 function output.write(config, specs, o)
 	o = o or {}
@@ -224,7 +229,7 @@ end
 ---@param journal string
 ---@param outdated (fun(): boolean)?  as of files.resume
 function output.resume(specs, journal, outdated)
-	files.resume(journal, outdated)
+	for _, one in ipairs(files.resume(journal, outdated) or {}) do unfinished[one.path] = true end
 	fs.sweep(journal)
 	for _, spec in ipairs(specs) do
 		if spec.path ~= "-" then fs.sweep(spec.path) end

@@ -18,6 +18,7 @@ local variables = require "launch.variables"
 ---@field ca table<string, string>  the SHA-256 of each CA file, by path
 ---@field file {path: string, text: string}?  etcd's configuration file
 ---@field config Config?  of this start, if `run` made it: a second `run` replaces the one in the state directory
+---@field author User?  of a saved launch that root must not trust; see etcd/storage/root_state.lua
 ---@field secret string?  in a saved launch, the name of a secret that is masked
 
 ---@class LaunchChanges

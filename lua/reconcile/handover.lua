@@ -20,10 +20,13 @@ local pending = later "launch.pending"
 local program = later "launch.program"
 local multihomed = require "reconcile.observe.multihomed"
 local redaction = later "launch.redaction"
+local root_state = require "etcd.storage.root_state"
 local succession = require "standing.succession"
 local tables = require "util.tables"
 
 local handover = {}
+
+local JOURNAL = "/outputs.json"
 
 local function first_known(list, peer_url)
 	for _, one in ipairs(list) do
@@ -106,6 +109,8 @@ local function exec_otherwise(run, f, made, why)
 		owns_data = f.data_dir.state == "member" and program.may_own(run.policy.etcd.data_dir),
 	} })
 	if not choice.argv or program.unusable(choice.argv) then return nil, why end
+	local permitted, refusal = root_state.become(choice.author)
+	if not permitted then return nil, ("%s; %s"):format(why, refusal) end
 	log.error(("%s. Starting etcd anyway %s, because the data directory is intact")
 		:format(why, choice.kind == "PATH" and "from PATH" or "with its previous command line"))
 	return program.become(choice.argv, made.env, run.supervisor and run.supervisor.start)
@@ -137,7 +142,7 @@ end
 
 -- The path of the journal of the outputs; nil where the state directory cannot be written.
 local function journal_of(state)
-	return not state.readonly and state.dir .. "/outputs.json" or nil
+	return not state.readonly and root_state.create(state.dir) .. JOURNAL or nil
 end
 
 -- (waits) Finishes writing the outputs of a run that was killed, whatever the present run decides later.  They were
@@ -149,10 +154,12 @@ function handover.resume(policy, state)
 	local journal = journal_of(state)
 	if not journal then return end
 	if policy.path then locator.sweep(policy.path) end
-	output.resume(policy.output, journal, function()
+	local function outdated()
 		local data = datadir.read(datadir.of(policy))
 		return data.state == "empty" and not data.claim
-	end)
+	end
+	if journal ~= state.dir .. JOURNAL then output.resume(policy.output, state.dir .. JOURNAL, outdated) end
+	output.resume(policy.output, journal, outdated)
 end
 
 -- (waits) Whether a supervisor would take this command, see it fail, and join with its previous one.
@@ -262,7 +269,8 @@ function handover.write(run, turn)
 	if unsplit then log.warn(unsplit) end
 	local how = { journal = journal_of(run.state) }
 	if f.data_dir.state == "member" and plan.action == "start" then
-		how.last, how.may_lack = run.state:recall "outputs" or {}, run.policy.exec ~= nil
+		local last, author = run.state:recall "outputs"
+		how.last, how.printed, how.may_lack = not author and last or {}, last and last["-"], run.policy.exec ~= nil
 	end
 	made.claimed = (run.no_exec or not run.policy.exec) and f.data_dir.claimed or nil
 	local ok, texts = output.write(told(run.policy, made), run.policy.output, how)

@@ -51,7 +51,8 @@ local function etcd_path(policy, launch, port, name)
 	end
 	-- A relative path, or one inside a container, does not name the same file for this process.
 	local directory = type(path) == "string" and path:match "^/.*/"
-	return directory and fs.stat(directory, { follow = true }) and { path = path, name = "--" .. flag } or nil
+	return directory and fs.stat(directory, { follow = true })
+		and { path = path, name = "--" .. flag, user = launch and launch.author } or nil
 end
 
 -- Returns each certificate in use with its key and CA file. Any of the three may be absent.
@@ -117,7 +118,8 @@ end
 
 local function read(scan, file)
 	if file and scan.texts[file.path] == nil then
-		local text, message, code = fs.read(file.path)
+		local text, message, code = fs.read(file.path, nil, { user = file.user })
+		if file.user and code == "denied" then return nil end -- etcd may have other rights than the record's author
 		scan.texts[file.path] = text or false
 		table.insert(scan.result.paths, file.path)
 		if code == "denied" then

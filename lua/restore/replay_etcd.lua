@@ -6,12 +6,14 @@
 local archive = require "history.points.archive"
 local etcd_version = require "etcd.version"
 local fs = require "core.fs"
+local launches = require "launch.launches"
+local privilege = require "core.privilege"
 local proc = require "core.proc"
+local root_state = require "etcd.storage.root_state"
 local shell = require "util.shell"
 
 local replay_etcd = {}
 
-local PREVIOUS = "/etcd.previous" -- in the state directory; see supervisor/fallback.lua
 local WRITABLE_BY_OTHERS = tonumber("022", 8)
 
 ---@class ReplayEtcd
@@ -27,10 +29,11 @@ end
 ---Returns the path of the saved binary if it may be run, and otherwise as the second result.
 ---@return string?, string?
 local function previous_binary(policy)
-	local path = policy.state_dir and policy.state_dir .. PREVIOUS
-	if not path or not fs.stat(path) then return nil end
-	if is_trusted(path) and is_trusted(policy.state_dir, { follow = true }) then return path end
-	return nil, path
+	for _, dir in ipairs(policy.state_dir and { root_state.directory(policy.state_dir), policy.state_dir } or {}) do
+		local path = dir .. launches.BINARY
+		if is_trusted(path) and is_trusted(dir, { follow = true }) and not privilege.writer(path) then return path end
+		if fs.stat(path) then return nil, path end
+	end
 end
 
 ---(waits)

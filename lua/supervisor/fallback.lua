@@ -11,9 +11,11 @@ local launched = require "launch.launched"
 local launches = require "launch.launches"
 local minor = require "etcd.version".minor
 local pending = require "launch.pending"
+local privilege = require "core.privilege"
 local program = require "launch.program"
 local quota_change = require "operations.quota_change"
 local redaction = require "launch.redaction"
+local root_state = require "etcd.storage.root_state"
 local tables = require "util.tables"
 
 ---@class Fallback
@@ -22,6 +24,7 @@ local tables = require "util.tables"
 ---@field private running Launch?
 ---@field private wanted Launch?  the command that it was meant to have
 ---@field private binary file*?  its program, held open in case that is replaced
+---@field private binary_stat table?
 ---@field private eligible boolean?  it was started on existing data or to join, and has not been healthy yet
 ---@field private proven boolean?  the running etcd has been healthy
 ---@field private outputs table[]?  the policy's, when that etcd was started
@@ -31,7 +34,6 @@ local tables = require "util.tables"
 local fallback = {}
 fallback.__index = fallback
 
-local COPY = "/etcd.previous"
 local UNRELATED = tables.set "removed data disk-full hung" -- exits that no change of the command explains
 
 ---@param services Services
@@ -44,15 +46,21 @@ local function read(self)
 	return launches.read(self.services.state_dir.store)
 end
 
+-- Returns the saved binaries that exist. Root may also find one in the state directory, from an earlier release.
+local function copies(self)
+	local dir = self.services.policy.state_dir
+	return tables.filter({ root_state.directory(dir) .. launches.BINARY, dir .. launches.BINARY },
+		function(path) return fs.stat(path) end)
+end
+
 -- Saves changes of the record, and deletes the copy of the binary once no launch needs it.
 local function save(self, changes)
-	local store, copy = self.services.state_dir.store, self.services.policy.state_dir .. COPY
+	local store = self.services.state_dir.store
 	launches.update(store, changes)
-	if not store:save() or not fs.stat(copy) then return end
-	for _, good in pairs { read(self).confirmed, read(self).last_good } do
-		if tables.contains(good.launch.argv, copy) then return end
+	for _, copy in ipairs(store:save() and copies(self) or {}) do
+		local function needs(good) return good and tables.contains(good.launch.argv, copy) end
+		if not needs(read(self).confirmed) and not needs(read(self).last_good) then fs.remove(copy) end
 	end
-	fs.remove(copy)
 end
 
 ---Returns why etcd did not come up with this launch, if it was tried.
@@ -74,7 +82,8 @@ function fallback:can_replace(command, f)
 	record.rejected = { launch = wanted, reason = "assumed to fail" }
 	local without_data = { cluster = f.cluster, data_dir = { state = "empty" } } ---@type table
 	local choice = chooser.choose(record, without_data, { wanted = wanted })
-	return choice.kind == "rollback" and not program.try(self.services.policy, choice.argv, choice.env)
+	return choice.kind == "rollback" and not choice.author
+		and not program.try(self.services.policy, choice.argv, choice.env)
 end
 
 ---Returns the command line of the last good launch, if its binary is still the one that ran.
@@ -83,9 +92,19 @@ function fallback:previous_program()
 	local record = read(self).last_good
 	if not record or redaction.masked(record.launch.argv) then return nil end
 	local argv, last = record.launch.argv, record.launch.programs[#record.launch.programs]
-	local copy = self.services.policy.state_dir .. COPY
-	if tables.contains(argv, copy) then return pending.stat(copy) and argv end
+	for _, word in ipairs(argv) do
+		if word:sub(-#launches.BINARY) == launches.BINARY then return pending.stat(word) and argv end
+	end
 	return last and pending.stat(last.path) == last.stat and argv or nil
+end
+
+-- Chooses, and takes on the rights of the choice's author.
+local function choose(record, f, inputs)
+	local choice = chooser.choose(record, f, inputs)
+	local permitted, refusal = root_state.become(choice.author)
+	if permitted then return choice end
+	log.error("cannot start etcd as it last ran: " .. refusal)
+	return chooser.choose({ last_good = record.last_good }, f, { installed = inputs.installed, refused = inputs.refused })
 end
 
 ---Checks the installed etcd against the data before the safety gate does. If it cannot use the data and the previous
@@ -97,7 +116,7 @@ function fallback:review_version(f)
 	if f.me.running then return nil end
 	local record = read(self)
 	local inputs = { installed = f.me.etcd_version, refused = self.refused, previous = self:previous_program() }
-	local choice = chooser.choose(record, f, inputs)
+	local choice = choose(record, f, inputs)
 	self.bypassed = choice.kind == "previous binary" and { inputs = inputs, reason = choice.reason } or nil
 	if self.bypassed then f.me.etcd_version = record.last_good.version end
 	return choice.kind == "none" and choice.reason .. ", or start the service with --override version" or nil
@@ -125,10 +144,10 @@ function fallback:prepare(command, f)
 	review_quota(self, f, self.wanted)
 	local record, inputs = read(self), self.bypassed and self.bypassed.inputs or {}
 	inputs.wanted = self.wanted
-	local choice = chooser.choose(record, f, inputs)
+	local choice = choose(record, f, inputs)
 	if choice.file and not fs.write(choice.file.path, choice.file.text, { inherit = true,
 		mode = ("%04o"):format((fs.stat(choice.file.path) or { mode = 384 }).mode & 511) }) then
-		choice = chooser.choose({ last_good = record.last_good }, f, inputs) -- no rollback without its file
+		choice = choose({ last_good = record.last_good }, f, inputs) -- no rollback without its file
 	end
 	self.eligible = f.data_dir.state ~= "empty" or chooser.may_roll_back(record, f, self.wanted)
 	self.reverted = choice.kind == "rollback" and choice.reason or nil
@@ -149,19 +168,25 @@ function fallback:started(command)
 	launches.update(self.services.state_dir.store, { running = self.running })
 	if self.binary then self.binary:close() end
 	local last = self.running.programs[#self.running.programs]
-	self.binary = last and io.open(last.path, "rb")
+	self.binary = last and privilege.open(last.path)
+	self.binary_stat = last and fs.stat(last.path, { follow = true })
 end
 
----Returns the running launch. If its program has been replaced on disk, that is saved in the state directory first.
+---Returns the running launch. If its program has been replaced on disk, that is saved first.
 ---@private
 function fallback:restartable()
-	local running, path = assert(self.running), self.services.policy.state_dir .. COPY
+	local running = assert(self.running)
 	local last = running.programs[#running.programs]
 	if not self.binary or pending.stat(last.path) == last.stat then return running end
 	local saved, message = self.binary:read "a" ---@type any, string?
 	self.binary:close()
 	self.binary = nil
-	if saved then saved, message = fs.write(path, saved, { mode = "0700", inherit = true }) end
+	local dir = root_state.create(self.services.policy.state_dir)
+	local path, access, stat = dir .. launches.BINARY, { mode = "0700", inherit = true }, self.binary_stat
+	if dir ~= self.services.policy.state_dir and stat then -- a wrapper may run it as etcd's user
+		access = { mode = ("%04o"):format(stat.mode & tonumber("755", 8)), owner = { gid = stat.gid } }
+	end
+	if saved then saved, message = fs.write(path, saved, access) end
 	if not saved then
 		log.warn(("cannot save the previous etcd binary: %s. If the new binary does not start, reinstall the old one")
 			:format(message))
@@ -182,7 +207,7 @@ function fallback:record(f)
 	local record = policy.last_good or last_good.describe(policy, f, launch, self.outputs, store)
 	record.launch, self.proven = launch, true
 	launches.update(store, { last_good = record })
-	if fs.stat(policy.state_dir .. COPY) then save(self, {}) end -- otherwise the end of the pass saves it
+	if copies(self)[1] then save(self, {}) end -- otherwise the end of the pass saves it
 end
 
 ---Saves the binary of a healthy etcd if it has been replaced since the last pass. Called when that etcd ends.

@@ -21,6 +21,7 @@ local paths = require "util.paths"
 local plan = require "sdk.plan"
 local policies = require "config.load"
 local redaction = require "launch.redaction"
+local root_state = require "etcd.storage.root_state"
 local runs = require "reconcile.runs"
 local schema = require "config.schema"
 local states = require "etcd.storage.state"
@@ -82,7 +83,8 @@ end
 ---@param store State
 ---@return LastGood
 function last_good.describe(policy, f, launch, specs, store)
-	local before, texts, outputs = launches.read(store).last_good, store:recall "outputs" or {}, {}
+	local before, outputs, texts, author = launches.read(store).last_good, {}, store:recall "outputs"
+	texts = not author and texts or {}
 	local instances, own = instances_of(f, before)
 	for _, spec in ipairs(specs) do
 		local text = launch.file and launch.file.path == spec.path and launch.file.text or texts[spec.path]
@@ -151,7 +153,8 @@ local function policy_of(record, path, state_dir)
 	return policy
 end
 
----Returns the policy that repeats a node's last good launch, or nil and why there is none.
+---Returns the policy that repeats a node's last good launch, or nil and why there is none. If that is another user's
+---record, root becomes that user.
 ---@param path string  of the policy file
 ---@param entry LocatorEntry?
 ---@return Policy?, string?
@@ -168,7 +171,8 @@ function last_good.policy(path, entry)
 	elseif record.launch.secret then
 		return nil, ("etcd needs a secret (%s), and secrets are not saved"):format(record.launch.secret)
 	end
-	return policy
+	local permitted, refusal = root_state.become(record.launch.author)
+	return permitted and policy, refusal
 end
 
 ---Returns why the last good launch will never be started again, and whether that is because its member was removed.

@@ -11,10 +11,12 @@ local state_file = {}
 
 ---Returns the object or list in a file. The caller validates its fields.
 ---@param path string
+---@param origin {author: User?}?  is told who besides root may have written the file, if this process is root
 ---@return table? document, string? message, StateFileProblem? problem
-function state_file.read(path)
-	local bytes, message, code = fs.read(path)
+function state_file.read(path, origin)
+	local bytes, message, code = fs.read(path, nil, origin and { author = true })
 	if not bytes then return nil, message, code end
+	if origin then origin.author = message end
 	local document = json.decode(textfile.normalize(bytes, path) or "")
 	if type(document) ~= "table" then return nil, path .. " is damaged", "damaged" end
 	local supported, unsupported = format.check(document, path)

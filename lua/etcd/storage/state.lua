@@ -12,6 +12,7 @@ local json = require "core.json"
 local log = require "core.log"
 local guarded = require "util.guarded"
 local ownership = require "etcd.storage.ownership"
+local root_state = require "etcd.storage.root_state"
 local shell = require "util.shell"
 local state_file = require "util.state_file"
 
@@ -23,9 +24,17 @@ local AS_OWNER = "; run etcd-bootstrap as root or as etcd's user"
 ---@field dir string
 ---@field readonly boolean?
 ---@field denied string?  why a read-only state could not be read
+---@field package copies table?  root's, if another user can change the directory
+---@field package author User?  who besides root may have written memory.json
 ---@field unusable string?  why it is read-only although the run would have locked it
 local State = {}
 State.__index = State
+
+-- The keys of which root keeps a copy; see root_state.lua. Root's copy of a fallback replaces the shared value. The
+-- other keys describe the latest start, whoever made it, so their copies only show whether that was root.
+local COPIED = { exec = "fallback", last_good = "fallback", fallback = "fallback", outputs = "fallback",
+	config = "latest", launch = "latest" }
+local COPIES = "/launches.json"
 
 -- Checks for the entries of the journal, and the tables that each remembered value must contain.
 local function is_id(value)
@@ -104,9 +113,9 @@ local function set_aside(path)
 end
 
 -- Returns what `shape` makes of a file, or of an empty table if the file is missing or unusable.
-local function load(self, name, shape)
+local function load(self, name, shape, origin)
 	local path = self.dir .. "/" .. name
-	local document, message, problem = state_file.read(path)
+	local document, message, problem = state_file.read(path, origin)
 	local value = document and shape(document)
 	if value or problem == "missing" then return value or shape {} end
 	if problem == "unsupported" then
@@ -139,6 +148,30 @@ local function store(self, name, value)
 	return true
 end
 
+local function load_copies(self, author)
+	if not author and not root_state.needed(self.dir) then return end
+	-- The author is saved too, or a user could have root save that user's values in a directory of root's.
+	self.author = author or self.memory.author
+	self.memory.author = self.author
+	local origin = {}
+	local document = next(self.memory) and state_file.read(root_state.directory(self.dir) .. COPIES, origin)
+	self.copies = document and not origin.author and memory_of(document) or {}
+	self.copies_text = document and json.encode(self.copies)
+end
+
+-- A failure costs only root's rights in a fallback.
+local function store_copies(self)
+	local text = self.copies and not self.readonly and root_state.needed(self.dir) and json.encode(self.copies)
+	if not text or text == self.copies_text or not self.copies_text and not next(self.copies) then return end
+	local directory, message = root_state.create(self.dir)
+	if directory ~= self.dir then message = select(2, state_file.write(directory .. COPIES, self.copies)) end
+	if message and self.author and not self.warned then
+		log.warn(("cannot save root's own record of this start, so a fallback would run as uid %d: %s")
+			:format(self.author.uid, message))
+	end
+	self.copies_text, self.warned = not message and text or self.copies_text, message
+end
+
 -- What a run remembers; the same table each time, to be changed and then saved.
 ---@return Journal
 function State:journal()
@@ -150,24 +183,35 @@ end
 function State:save()
 	local fine, why, code = store(self, "journal.json", self.record)
 	if not fine then return nil, why, code end
-	return store(self, "memory.json", self.memory)
+	fine, why, code = store(self, "memory.json", self.memory)
+	if not fine then return nil, why, code end
+	store_copies(self)
+	return true
 end
 
 -- Have a value that JSON can hold kept by the next save; nil forgets it.
 ---@param key string
 function State:remember(key, value)
 	self.memory[key] = guarded.copy(value)
+	if self.copies and COPIED[key] then self.copies[key] = self.memory[key] end
 end
 
 ---@param key string
 ---@return any value  nil when nothing is remembered
+---@return User? author  of a command or an output that root must not trust
 function State:recall(key)
-	local value = self.memory[key]
-	if value ~= json.null then return guarded.copy(value) end
+	local value, kind = self.memory[key], self.author and COPIED[key]
+	local own = kind and self.copies[key]
+	if own and (kind == "fallback" or own == value or value and json.encode(own) == json.encode(value)) then
+		return guarded.copy(own)
+	end
+	if value == json.null then return nil end
+	if kind and value then return guarded.copy(value), self.author end
+	return guarded.copy(value)
 end
 
 -- The configuration that an earlier run handed over.
----@return Config?
+---@return Config?, User? author
 function State:last()
 	return self:recall "config"
 end
@@ -226,7 +270,9 @@ function state.open(dir, o)
 		self.lock, why, code = claim_dir(dir, o.policy)
 		if not self.lock then return nil, why, code end
 	end
-	self.record, self.memory = load(self, "journal.json", journal_of), load(self, "memory.json", memory_of)
+	local origin = {}
+	self.record, self.memory = load(self, "journal.json", journal_of), load(self, "memory.json", memory_of, origin)
+	load_copies(self, origin.author)
 	self.texts = { ["journal.json"] = json.encode(self.record), ["memory.json"] = json.encode(self.memory) }
 	if self.unsupported and self.lock then -- saving would overwrite the newer file
 		self.lock:close()
