@@ -77,13 +77,15 @@ static bool shift(struct walk *w)
 /* Return who can replace an entry of the current directory; entry is NULL if it is missing. */
 static struct user holder_of(const struct walk *w, const struct stat *entry)
 {
-	struct user none = { 0, 0 }, writer = w->root ? user_writer(&w->parent) : none;
+	const struct stat *dir = &w->parent;
 
-	if (!writer.uid || w->parent.st_uid != 0 || !entry)
-		return writer;
-	if (entry->st_uid != 0)
+	if (!w->root)
+		return (struct user){ 0, 0 };
+	/* Of several who can write to a directory of root's, the entry's owner has made it. */
+	bool shared = dir->st_uid == 0 && (dir->st_mode & (S_IWGRP | S_IWOTH));
+	if (shared && entry && (entry->st_uid != 0 || (dir->st_mode & S_ISVTX)))
 		return user_owner(entry);
-	return w->parent.st_mode & S_ISVTX ? none : writer;
+	return user_writer(dir);
 }
 
 /* Return on whose word a link stands.  Nobody can forge a link of root's, but the owner of its
@@ -315,7 +317,8 @@ int path_open_mode(const char *text, int flags, mode_t mode, struct path *p)
 	enum path_end end = flags & (O_NOFOLLOW | O_EXCL) ? PATH_ENTRY : PATH_FOLLOW;
 	struct path unused;
 
-	p = p ? p : &unused;
+	if (!p)
+		p = &unused;
 	int fd = path_resolve(text, end, p) && path_enter(p) ? open_entered(p, flags, mode) : -1;
 	path_close(p);
 	return fd;
