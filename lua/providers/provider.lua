@@ -7,6 +7,8 @@ local options = require "sdk.options"
 local rest = require "sdk.rest"
 local task = require "task"
 
+local MAX_EMPTY_PAGES = 10 -- in a row end a list, because some APIs always link a next page
+
 -- Options -----------------------------------------------------------------------------------------
 
 local function place(value)
@@ -117,9 +119,33 @@ local function mark_truncated(call, q, listing, why)
 	listing.incomplete = listing.incomplete or ("%s may have further pages, but %s"):format(request_name(call, q), why)
 end
 
+-- Returns whether an `also` or `details` request asks for one entry, such as the newest, and not for a list.
+local function is_single_entry(call, q, url, items)
+	return q ~= call.o and #items == 1 and url:find "%?." ~= nil
+end
+
+-- Returns whether two pages have the same keys and arrays. Other values, such as a page number, may differ.
+local function same_entries(a, b, in_array)
+	if type(a) ~= "table" or type(b) ~= "table" then return a == b or not in_array and type(a) == type(b) end
+	for key in pairs(b) do
+		if a[key] == nil then return false end
+	end
+	for key, value in pairs(a) do
+		if not same_entries(value, b[key], in_array or a[1] ~= nil) then return false end
+	end
+	return true
+end
+
+-- Returns the number of empty pages in a row, up to this one. An `items` function may have dropped a page's entries.
+local function count_empty(q, paging, body, items)
+	local differs = type(q.items) == "function" and not same_entries(body, paging.body)
+	paging.empty, paging.body = #items > 0 and 0 or differs and 1 or paging.empty + 1, body
+	return paging.empty
+end
+
 -- Returns the items of all pages.  Why some may be missing is stored in `listing`.
 local function read(call, q, query, listing)
-	local visited
+	local paging
 	return rest.pages(call.o.what, function(next_page)
 		local url = rest.url(call.o.endpoint, q, { values = call.here, query = query, next = next_page })
 		local body, response, code = ask(call, url, q)
@@ -133,10 +159,12 @@ local function read(call, q, query, listing)
 		listing.incomplete, listing.inconclusive = listing.incomplete or incomplete, listing.inconclusive or inconclusive
 		if q.next then return items, next_of(q, body) end
 
-		if not next_page then visited = {} end -- rest.pages may start again
-		visited[url] = true
+		if not next_page and is_single_entry(call, q, url, items) then return items end
+		if not next_page then paging = { visited = {}, empty = 0 } end -- rest.pages may start again
+		if count_empty(q, paging, body, items) == MAX_EMPTY_PAGES then return items end
+		paging.visited[url] = true
 		local link, why = rest.next_link(url, response.headers)
-		if visited[link] then link, why = nil, "the Link header points to a page that was already read" end
+		if paging.visited[link] then link, why = nil, "the Link header points to a page that was already read" end
 		if why then mark_truncated(call, q, listing, why .. "; check the provider option `endpoint` and any proxy") end
 		return items, link
 	end)
@@ -148,10 +176,8 @@ local function read_document(call, q, listing)
 	local body, response, code = ask(call, url, q)
 	if not body then return nil, response, code end
 	local link, why = rest.next_link(url, response.headers)
-	if not q.next and (link or why) then
-		if items_of(q, body) then return read(call, q, nil, listing) end
-		mark_truncated(call, q, listing, why or "the request has no `items`; set it to the JSON path of the list")
-	end
+	local is_list = response.body:find "^%s*%[" and not is_single_entry(call, q, url, body)
+	if is_list and not q.next and (link or why) then return read(call, q, nil, listing) end
 	return body, response
 end
 

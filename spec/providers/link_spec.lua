@@ -58,11 +58,61 @@ describe("provider.json with a Link header", function()
 		end
 	end)
 
-	it("asks for `items` if an `also` object has further pages", function()
-		local list = discover({ ["/hosts"] = A, ["/disks"] = page('{"disks":[1]}', "?page=2") },
-			{ also = { disks = { path = "/disks" } } })
-		assert.is_false(list.complete)
-		assert.matches("`items`", list.why)
+	for name, case in pairs {
+		["an object"] = { '{"size":3,"disks":[1]}', { path = "/more" } },
+		["an empty object"] = { "{}", { path = "/more" } },
+		["the newest entry"] = { "[3]", { path = "/more", query = { n = 1 } }, "?n=1" },
+		["the newest entry, with the query in its path"] = { "[3]", { path = "/more?n=1" }, "?n=1" },
+		["the newest of `items`"] = { '{"all":[3]}', { path = "/more", query = { n = 1 }, items = "all" }, "?n=1" },
+	} do
+		it("sends one `also` request for " .. name, function()
+			for _, target in ipairs { "?page=2", "https://other.example/" } do
+				local list, calls = discover({ ["/hosts"] = A, ["/more" .. (case[3] or "")] = page(case[1], target) },
+					{ also = { more = case[2] } })
+				assert.same({ true, 2 }, { list.complete, #calls })
+			end
+		end)
+	end
+
+	it("pages the instances, and an `also` query with several entries", function()
+		local list = discover({
+			["/hosts?n=1"] = page(A, "/2"), ["/2"] = B,
+			["/disks?n=2"] = page("[1,2]", "/3?n=2"), ["/3?n=2"] = page("[3]", "/4"), ["/4"] = "[4]",
+		}, { query = { n = 1 }, also = { disks = { path = "/disks", query = { n = 2 } } },
+			desired = function(also) return #also.disks end })
+		assert.same({ 2, 4 }, { #list.instances, list.desired })
+	end)
+
+	-- Returns 40 pages that each link the next.
+	local function endless(body_of)
+		local pages = {}
+		for i = 1, 40 do pages[i == 1 and "/hosts" or "/" .. i] = page(body_of(i), "/" .. i + 1) end
+		return pages
+	end
+
+	it("ends a list after ten empty pages in a row", function()
+		local list, calls = discover(endless(function(i) return i == 1 and A or i == 11 and B or "[]" end))
+		assert.same({ true, 2, 21 }, { list.complete, #list.instances, #calls })
+	end)
+
+	it("does not count a page as empty if `items` has dropped its entries", function()
+		local function with_address(body)
+			local _, host = next(body.hosts)
+			return { host and host.ip and host }
+		end
+		for _, other in ipairs { '[{"name":"x%d"}]', '{"x%d":{}}' } do
+			local list, calls = discover(endless(function(i)
+				return ('{"page":%d,"hosts":%s}'):format(i, i == 1 and A or i < 20 and other:format(i) or i == 20 and B or "[]")
+			end), { items = with_address })
+			assert.same({ 2, 30 }, { #list.instances, #calls })
+		end
+	end)
+
+	it("follows `next` past any number of empty pages", function()
+		local list = discover(endless(function(i)
+			return i < 30 and ('{"hosts":[],"next":"/%d"}'):format(i + 1) or '{"hosts":' .. A .. "}"
+		end), { items = "hosts", next = "next" })
+		assert.equal(1, #list.instances)
 	end)
 
 	it("starts again after an expired cursor, which is no loop", function()
