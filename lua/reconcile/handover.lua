@@ -71,7 +71,7 @@ local function remember(run, f, made, outputs)
 		wanted = f.inventory and type(address) == "string" and address or me.wanted, -- another word means another address
 		trails = f.inventory and f.inventory.lag > 0 or not f.inventory and me.trails or nil,
 		former = multihomed.former_address(run, me),
-		policy = discovery.last(run) and run.policy.checksum or me.policy, -- with which the provider last responded
+		policy = not discovery.last(run) and me.policy or run.policy.checksum, -- with which the provider last responded
 	})
 	if made.cluster_id then
 		run.state:remember("members", { cluster_id = made.cluster_id, addresses = addresses(run, f, made) })

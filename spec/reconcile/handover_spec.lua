@@ -111,6 +111,16 @@ describe("handover", function()
 			assert.same({ true, false, "t" }, me({ address = "127.0.7.1" }, false))
 		end)
 
+		it("records the policy's checksum without the provider only if there was none", function()
+			local t = turn "new"
+			run.policy.checksum = "new"
+			handover.write(run, t)
+			assert.equal("new", remembered.me.policy)
+			t.facts.me.policy = "old"
+			handover.write(run, t)
+			assert.equal("old", remembered.me.policy)
+		end)
+
 		it("remembers which address the policy wanted when the provider gave it", function()
 			local function wanted(address, inventory)
 				run.policy.etcd = { address = address }

@@ -43,13 +43,18 @@ local function all_list_me(run, answers, data, mine)
 	return working
 end
 
+-- Returns whether the policy may now select another network. Versions before 0.7.0 recorded no checksum.
+local function policy_changed(run, mine)
+	return mine.policy ~= nil and mine.policy ~= run.policy.checksum
+end
+
 -- This machine as remembered, unless the provider has said something else by now -> Me | nil
 -- An address that is on no interface of this machine may have changed, so for that one the provider is waited for; and
 -- for a moment where a person keeps the list, who may have given this machine another address.
 local function same_me(run, data, asking)
 	local mine = me.remembered(run, data)
 	if mine and mine.wanted and mine.wanted ~= run.policy.etcd.address then return nil end
-	if mine and mine.trails and mine.policy ~= run.policy.checksum then return nil end -- it may select another network
+	if mine and mine.trails and policy_changed(run, mine) then return nil end
 	local patience = mine and (not mine.on_interface and machines.PATIENCE or not mine.trails and LOCAL)
 	if patience then machines.await(run, asking, patience) end
 	local last = machines.last(run)
@@ -91,7 +96,7 @@ end
 ---@return boolean
 function restart.likely(run, f)
 	local mine = eligible(run, f.data_dir) and me.remembered(run, f.data_dir)
-	return mine and mine.on_interface and mine.trails or false
+	return mine and mine.on_interface and mine.trails and not policy_changed(run, mine) or false
 end
 
 ---(waits) Returns this node's identity and the members' lists, if they suffice for a restart. `asking` and `version`

@@ -69,6 +69,13 @@ describe("restart.look", function()
 		assert.equal("unknown", f.probes["i-b"].verdict)
 	end)
 
+	it("takes a record without the policy's checksum for an unchanged policy", function()
+		run.policy.checksum = "new"
+		assert.same({ true, true, 0 }, { restart.likely(run, f), look(), waited })
+		remembered.me.policy = "old"
+		assert.same({ false, false }, { restart.likely(run, f), look() })
+	end)
+
 	it("sees that etcd is already running on this node", function()
 		f.data_dir.locked, unreadable = true, 7
 		table.insert(answers, got "a")
