@@ -1,6 +1,7 @@
 -- Exponential backoff with jitter, and the retry loop.
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
+local throttle = require "util.throttle"
 
 local backoff = {}
 
@@ -22,6 +23,7 @@ end
 
 ---(waits) Calls `attempt` until its first result is nil or false. A number there is the delay before the next call,
 ---which is not made if it would start after the deadline. Returns the other results of the last call.
+---If those are nil, a message and "throttled", util.throttle may postpone or refuse the next call.
 ---@param deadline number  a value of task.now()
 ---@param attempt fun(count: integer): ...: any
 ---@return any ...
@@ -29,6 +31,9 @@ function backoff.retry(deadline, attempt)
 	for count = 1, math.maxinteger do
 		local results = table.pack(attempt(count))
 		local delay = results[1]
+		if delay and results[4] == "throttled" then
+			delay = throttle.refused { count = count, message = results[3], delay = delay, deadline = deadline }
+		end
 		if not delay or task.now() + delay >= deadline then return table.unpack(results, 2, results.n) end
 		task.sleep(delay)
 	end

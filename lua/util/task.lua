@@ -7,11 +7,13 @@ local check = require "util.check"
 local duration = require "util.duration"
 local primitive = require "util.primitive"
 local signals = require "util.signals"
+local throttle = require "util.throttle"
 
 local task = setmetatable({
 	guard = primitive.wrap(core, "guard", duration.seconds),
 	signal = signals.observe,
 	sleep = primitive.wrap(core, "sleep", duration.seconds),
+	spawn = primitive.wrap(core, "spawn", throttle.inherit),
 }, { __index = core })
 
 local function closing(f)
@@ -52,7 +54,7 @@ function task.map(items, f, limit)
 		end
 	end
 
-	for i = 1, math.min(limit or #items, #items) do running[i] = core.spawn(work) end
+	for i = 1, math.min(limit or #items, #items) do running[i] = core.spawn(throttle.inherit(work)) end
 	if left > 0 then over:wait() end
 	if failure then return table.unpack(failure, 1, 3) end
 	return results
@@ -73,14 +75,14 @@ function task.race(...)
 	local _ <close> = cancel_all(running)
 
 	for i, f in ipairs { ... } do
-		running[i] = core.spawn(function()
+		running[i] = core.spawn(throttle.inherit(function()
 			local _ <close> = closing(function(problem)
 				if problem then first = first or { nil, tostring(problem), "usage", n = 3 } end
 				over:set()
 			end)
 			local r = table.pack(f())
 			first = first or r
-		end)
+		end))
 	end
 	over:wait()
 	return table.unpack(first, 1, first.n)

@@ -10,6 +10,7 @@ local json = require "core.json"
 local path = require "cloud.rest.path"
 local remote = require "util.remote_errors"
 local task = require "core.task"
+local throttle = require "util.throttle"
 
 local exchange = {}
 
@@ -95,6 +96,7 @@ local function attempt(q, held, name, deadline)
 		return { message = why, code = code, retry = PASSES[code] }
 	end
 	if response.status // 100 ~= 2 then return refusal(q, response, name, held) end
+	if not q.direct then throttle.accepted() end -- a metadata service says nothing about the API
 	if q.text then return { answer = response.body, response = response } end
 	local answer = json.decode(response.body)
 	if type(answer) == "table" then return { answer = answer, response = response } end

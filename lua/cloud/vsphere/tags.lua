@@ -19,6 +19,7 @@ local AT_ONCE = 8 -- questions
 
 local CODES = {
 	[401] = "auth", [403] = "denied", [404] = "missing", [410] = "missing", [501] = "missing", [429] = "throttled",
+	[503] = "throttled", -- the vAPI endpoint's response to too many requests or sessions
 }
 
 -- -> the answer's value | nil, message, code

@@ -3,6 +3,7 @@
 local net = require "core.net"
 local task = require "core.task"
 local alive = require "facts.liveness"
+local backoff = require "util.backoff"
 local facts = require "facts.clusters"
 local identity = require "facts.identity"
 local later = require "util.lazy"
@@ -10,6 +11,7 @@ local inventories = later "sdk.inventory"
 local standby = require "util.standby"
 local tables = require "util.tables"
 local tasks = require "util.task"
+local throttle = require "util.throttle"
 local guarded = require "util.guarded"
 local private = require "util.private"
 
@@ -22,10 +24,16 @@ machines.PATIENCE = 10
 local LEAST = 2 -- seconds that the provider gets in the look at the deadline, which the last words rest on
 local REUSE = 5 -- seconds for which a list that may trail the truth anyway is used again
 
+-- Backoff after throttling. Earned retries less than double a discovery's requests, so more than two periods make up
+-- for them.
+local BACKOFF_PERIODS = 2.5
+local BACKOFF_CAP = 40 -- seconds, unless those periods are longer
+local RESTART_RETRIES = 2
+
 -- What a run remembers of its provider: `last`, the list that was read last; `track`, since when it reads the same;
 -- `missing`, the members whose machines are asked for by id; `asked`, the names of those that have been; `asking`, the
 -- task that waits for an answer; `wanted`, the event that somebody waits for it; `absent`, the clock since when a
--- complete list lacks this machine.
+-- complete list lacks this machine; `backoff`, set by call_provider; `skipped`, see machines.skipped.
 local state_of = private(function() return { track = {}, missing = {}, asked = {}, wanted = task.event() } end)
 
 ---Returns the last list that this run has read.
@@ -62,17 +70,57 @@ local function last_address(run)
 	return address and tables.contains(net.interfaces(), address) and address or nil
 end
 
-local function read(run, known)
+-- A supervisor beside its etcd loses nothing by waiting for a later pass. Other runs ride out the start of a burst.
+local function retry_limits(run, known, optional)
+	if run.launch or known.backoff then return { retries = 0, delay = 1 } end
+	return { retries = run.acts and optional and RESTART_RETRIES or math.huge, delay = run.acts and 1 or 0 }
+end
+
+-- Returns for how many seconds the provider is not called after `count` throttled discoveries in a row.
+local function backoff_delay(run, count)
+	local interval = run.launch and run.policy.keep.interval or run.policy.interval
+	local period, left = interval * math.ceil(REUSE / interval), run.deadline - task.now()
+	local base = BACKOFF_PERIODS * period
+	local delay = backoff.delay(count, { base = base, cap = math.max(base, BACKOFF_CAP), jitter = 0 })
+	if run.launch or left <= 0 then return delay end
+	return math.min(delay, math.max(period, left / 2), left) -- a command must not sit out its timeout
+end
+
+-- (waits) Calls the provider, and begins a backoff if it was throttled, even if this task is cancelled.
+local function call_provider(run, known, ask, optional)
+	local scope, complete = throttle.enter(retry_limits(run, known, optional)), false
+	local _ <close> = setmetatable({}, { __close = function()
+		local count = not complete and known.backoff and known.backoff.count + 1 or 1
+		known.backoff = scope.refusal and (run.launch or not complete) and {
+			count = count, message = scope.refusal, ends = task.now() + backoff_delay(run, count),
+		} or nil
+	end })
+	local list, why, code = guarded.read("discover", run.policy.discover, inventories.read,
+		guarded.call("discover", run.policy.discover, ask))
+	if code == "throttled" then scope.refusal = why end
+	complete = list ~= nil and scope.unanswered == 0
+	return list, why, code
+end
+
+---Returns whether the last pass lacked a list only because of our own backoff, which is no new failure.
+---@param run Run
+---@return boolean
+function machines.skipped(run)
+	return state_of(run).skipped == true
+end
+
+local function read(run, known, optional)
 	local began, last, missing = task.now(), known.last, known.missing
 	if last and run.approvals and last.read < run.approvals.granted_at then last = nil end
 	if last and last.lag > 0 and began - last.read < REUSE and not machines.unasked(run) then return last end
+	known.skipped = known.backoff and began < known.backoff.ends
+	if known.skipped then return nil, known.backoff.message, "throttled" end
 	local ask = {
 		missing = guarded.copy(missing), deadline = began + machines.patience(run), acts = run.acts or nil,
 		standby = standby.is(run.policy) or nil, address = last_address(run),
 	}
 	local _ <close> = ask.standby and standby.discovery()
-	local list, why, code = guarded.read("discover", run.policy.discover, inventories.read,
-		guarded.call("discover", run.policy.discover, ask))
+	local list, why, code = call_provider(run, known, ask, optional)
 	known.absent = code == "conflict" and (known.absent or began) or nil
 	if not list then return nil, why, code end
 	local ok, problem = identity.derive(run.policy, list)
@@ -91,7 +139,7 @@ function machines.ask(run, patience)
 	local known = state_of(run)
 	known.asking = known.asking or task.spawn(function()
 		if patience then tasks.within(patience, known.wanted.wait, known.wanted) end
-		return read(run, known)
+		return read(run, known, patience ~= nil)
 	end)
 	return known.asking
 end

@@ -8,6 +8,7 @@ local log = require "core.log"
 local task = require "core.task"
 local actions = require "reconcile.apply.actions"
 local clusters = require "facts.clusters"
+local discovery = require "reconcile.observe.discovery"
 local election = require "etcd.election"
 local gateway = require "etcd.gateway"
 local job = require "supervisor.job"
@@ -147,11 +148,12 @@ function membership:step(f)
 	self:try_policy(f)
 end
 
----Logs a discovery failure from its second pass on, and once a day that all is well.
+---Logs a discovery failure from its second attempt on, and once a day that all is well.
 ---@private
 function membership:log_health(f)
-	self.discovery_failures = f.inventory_why and self.discovery_failures + 1 or 0
-	if self.discovery_failures == 2 then
+	local attempted = not (f.inventory_why and discovery.skipped(self.services.run))
+	if attempted then self.discovery_failures = f.inventory_why and self.discovery_failures + 1 or 0 end
+	if attempted and self.discovery_failures == 2 then
 		log.warn(("discovery failed: %s. etcd keeps running, but failed members cannot be removed meanwhile")
 			:format(f.inventory_why))
 	end

@@ -52,6 +52,11 @@ describe("cloud.vsphere.tags", function()
 		return set or code, why
 	end
 
+	it("takes status 503 for throttling", function()
+		answers["GET tagging/category"] = 503
+		assert.equal("throttled", (bearers { role = "etcd" }))
+	end)
+
 	it("are known of those who have all of them", function()
 		assert.same({ ["vm-2"] = true, ["vm-3"] = true }, bearers { role = "etcd" })
 		assert.same({ ["vm-2"] = true }, bearers { role = "etcd", stage = "prod" })

@@ -31,6 +31,7 @@ describe("the membership job", function()
 					return not etcd.fenced
 				end,
 			},
+			["reconcile.observe.discovery"] = { skipped = function() return etcd.skipped end },
 			["reconcile.policy_trial"] = { error = function() return trial.result end },
 			["reconcile.reconcile"] = {
 				take = function() return etcd.next_pass or services.history.turn end,
@@ -198,6 +199,16 @@ describe("the membership job", function()
 		end
 		assert.same({ "ok", "ok", "ok", "failed", "failed", "ok" }, conditions)
 		assert.same({ "warn: discovery failed: denied (2). etcd keeps running, but failed members cannot be removed meanwhile" }, logged)
+	end)
+
+	it("does not count the passes of a backoff as discovery failures", function()
+		local logged, conditions = {}, {}
+		for i, skipped in ipairs { false, true, true, false, true } do
+			local turn = pass "wait"
+			turn.facts.keeps, turn.facts.inventory_why, etcd.skipped = nil, "status 429", skipped
+			logged[#logged + 1], conditions[i] = apply(turn)[1], job:report(turn.facts).condition
+		end
+		assert.same({ { "ok", "ok", "ok", "failed", "failed" }, 1 }, { conditions, #logged })
 	end)
 
 	it("fails if the data was deleted under the running etcd", function()

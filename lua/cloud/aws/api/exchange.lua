@@ -19,6 +19,7 @@ local remote = later "util.remote_errors"
 local settings = require "cloud.aws.identity.settings"
 local tables = require "util.tables"
 local task = require "util.task"
+local throttle = require "util.throttle"
 
 local exchange = {}
 
@@ -153,6 +154,7 @@ local function conclude(call, response, keys)
 	response.region, response.attempts = call.region, call.attempts
 	local decoded, malformed
 	if status >= 200 and status < 300 then
+		throttle.accepted()
 		local failed = response.headers["x-amz-function-error"]
 		if failed then return function_failure(response, failed) end
 		decoded, malformed = protocols.decode(call.o, response.body)
