@@ -170,6 +170,8 @@ describe("a REST request", function()
 		local call, key = { service = "apigateway", path = "/restapis" }, "GET https://apigateway.eu-west-1.amazonaws.com/restapis"
 		assert.equal("application/json", exchange(call, key).headers.accept)
 		assert.equal("application/yaml", exchange(with(call, { headers = { Accept = "application/yaml" } }), key).headers.accept)
+		local hal = "application/hal+json"
+		assert.equal(hal, exchange(with(call, { headers = { Accept = hal } }), key).headers.accept)
 	end)
 
 	it("does not mistake a gateway's JSON error for a missing S3 object", function()
