@@ -160,6 +160,17 @@ describe("throttled discovery", function()
 		assert.equal(1, #mock.calls)
 	end)
 
+	it("looks up no member that is missing only because the list is", function()
+		local lookups = {}
+		run.launch, run.policy.discover = {}, function(ask)
+			table.insert(lookups, #ask.missing)
+			if #lookups == 1 then return nil, "no", "throttled" end
+			return build.inventory("a", "ab")
+		end
+		for _ = 1, 5 do discovery.look_for(run, build.members(passes(10, 10) and "c" or "abc")) end
+		assert.same({ 0, 0, 1 }, lookups)
+	end)
+
 	it("leaves the retries of other tasks alone", function()
 		run.launch, run.policy.discover = {}, function() task.event():wait() end
 		discovery.ask(run)

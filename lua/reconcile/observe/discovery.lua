@@ -44,7 +44,9 @@ end
 
 ---Sets the members whose instances the provider is asked for by ID.
 function machines.look_for(run, members)
-	state_of(run).missing = members
+	local known = state_of(run)
+	-- Without a list every member is missing, and looking them up would cost a throttled API more requests.
+	if not (known.skipped or known.backoff and known.backoff.failed) then known.missing = members end
 end
 
 -- Seconds that a look may wait for what is outside of etcd.
@@ -88,17 +90,18 @@ end
 
 -- (waits) Calls the provider, and begins a backoff if it was throttled, even if this task is cancelled.
 local function call_provider(run, known, ask, optional)
-	local scope, complete = throttle.enter(retry_limits(run, known, optional)), false
+	local scope = throttle.enter(retry_limits(run, known, optional))
+	local list, why, code
 	local _ <close> = setmetatable({}, { __close = function()
+		local complete = list and scope.unanswered == 0
 		local count = not complete and known.backoff and known.backoff.count + 1 or 1
 		known.backoff = scope.refusal and (run.launch or not complete) and {
-			count = count, message = scope.refusal, ends = task.now() + backoff_delay(run, count),
+			count = count, message = scope.refusal, ends = task.now() + backoff_delay(run, count), failed = not list,
 		} or nil
 	end })
-	local list, why, code = guarded.read("discover", run.policy.discover, inventories.read,
+	list, why, code = guarded.read("discover", run.policy.discover, inventories.read,
 		guarded.call("discover", run.policy.discover, ask))
 	if code == "throttled" then scope.refusal = why end
-	complete = list ~= nil and scope.unanswered == 0
 	return list, why, code
 end
 
