@@ -135,9 +135,20 @@ describe("root in another user's directory", function()
 
 	root_it("follows its own link, until that is renamed", function()
 		sh "ln -s ../private/b home/key"
-		assert.equal("SECRET\n", fs.read(here:path "home/key"))
+		local created, changed = sh "stat -c '%w,%z' home/key":match "(.*),(.*)\n" -- not every file system records the first
+		assert.equal(created == changed and "SECRET\n" or nil, (fs.read(here:path "home/key")))
 		sh [[until test "$(stat -c %y home/key)" != "$(stat -c %z home/key)"; do mv home/key home/x; mv home/x home/key; done]]
+		sh "USER touch -h home/key"
 		assert.equal("denied", select(3, fs.read(here:path "home/key")))
+	end)
+
+	root_it("is not led through the descriptors of that user's process", function()
+		local pid = sh [[USER sleep 60 3<public >/dev/null 2>&1 &
+			until test "$(cat /proc/$!/comm) $(stat -c %u /proc/$!/fd)" = "sleep 4001"; do :; done
+			USER ln -s /proc/$!/fd home/staged; printf $!]]
+		local linked, direct = fs.write(here:path "home/staged/3/b", "x"), fs.read(("/proc/%s/fd/3/b"):format(pid))
+		sh("kill " .. pid)
+		assert.same({}, { linked, direct })
 	end)
 
 	root_it("reads a volume as the kubelet projects it", function()

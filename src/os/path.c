@@ -12,8 +12,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #define LINKS_MAX 40
@@ -30,7 +32,7 @@ struct walk {
 	bool root, done;
 };
 
-static char explanation[NAME_MAX + 160];
+static char explanation[NAME_MAX + 200];
 
 static bool stop(int error)
 {
@@ -88,16 +90,27 @@ static struct user holder_of(const struct walk *w, const struct stat *entry)
 	return user_writer(dir);
 }
 
-/* Return on whose word a link stands.  Nobody can forge a link of root's, but the owner of its
- * directory can give it another name, which changes its ctime. */
-static struct user author_of(const struct walk *w, const struct stat *link)
+/* Return whether a file was never renamed, linked or otherwise changed.  Its mtime would not show
+ * that, since anyone can touch a link.  Not every libc has statx. */
+static bool is_untouched(int fd)
 {
-	bool untouched = link->st_ctim.tv_sec == link->st_mtim.tv_sec &&
-			 link->st_ctim.tv_nsec == link->st_mtim.tv_nsec;
+	const unsigned wanted = 0x880; /* STATX_CTIME | STATX_BTIME */
+	struct {
+		uint32_t mask, before[19];
+		uint64_t btime[2], ctime[2], after[18];
+	} st = { 0 };
 
+	return syscall(SYS_statx, fd, "", AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW, wanted, &st) == 0 &&
+	       (st.mask & wanted) == wanted && memcmp(st.btime, st.ctime, sizeof st.ctime) == 0;
+}
+
+/* Return on whose word a link stands.  Nobody can forge a link of root's, but the owner of its
+ * directory can give it another name. */
+static struct user author_of(const struct walk *w, const struct stat *link, int fd)
+{
 	if (!w->path->holder.uid)
 		return w->path->holder;
-	return user_owner(link->st_uid != 0 || untouched ? link : &w->parent);
+	return user_owner(link->st_uid != 0 || is_untouched(fd) ? link : &w->parent);
 }
 
 static bool act_as(struct walk *w, struct user user)
@@ -111,7 +124,7 @@ static bool act_as(struct walk *w, struct user user)
 	p->actor = user;
 	fit(explanation, sizeof explanation,
 	    " (the link \"%s\" can be changed by uid %u, so root follows it with that user's "
-	    "rights; remove the link, or name its target instead)",
+	    "rights; check where it leads, and remove it unless you made it)",
 	    p->name + w->entry, (unsigned)user.uid);
 	user_credentials(user, &w->actor);
 	/* Without CAP_SETUID, path_enter fails unless the link ends in a directory of the user. */
@@ -123,7 +136,7 @@ static bool act_as(struct walk *w, struct user user)
 static bool follow(struct walk *w, const struct stat *link, int fd)
 {
 	struct path *p = w->path;
-	struct user author = author_of(w, link);
+	struct user author = author_of(w, link, fd);
 	char target[PATH_MAX];
 
 	p->squatted = w->end == PATH_REPLACE && !*w->rest && (w->parent.st_mode & S_IWOTH) &&
@@ -141,6 +154,13 @@ static bool follow(struct walk *w, const struct stat *link, int fd)
 	memcpy(w->rest, target, (size_t)n);
 	p->name[w->entry] = '\0';
 	return *w->rest != '/' || begin(w);
+}
+
+static bool in_proc(const struct stat *st)
+{
+	struct stat self;
+
+	return lstat("/proc/self", &self) == 0 && self.st_dev == st->st_dev;
 }
 
 /* Enter the directory that the name ends in.  Takes over *fd, which is that directory or -1. */
@@ -161,19 +181,12 @@ static bool descend(struct walk *w, const struct stat *st, int *fd)
 	*fd = -1;
 	w->parent = *st;
 	if (p->actor.uid && strlen(w->rest) <= w->own && !strstr(w->rest, "/../") &&
-	    user_controls(&w->actor, st)) {
+	    user_controls(&w->actor, st) && !in_proc(st)) {
 		user_restore();
 		p->actor.uid = 0;
 		*explanation = '\0';
 	}
 	return true;
-}
-
-static bool is_magic(const struct stat *link)
-{
-	struct stat self;
-
-	return lstat("/proc/self", &self) == 0 && self.st_dev == link->st_dev;
 }
 
 /* Go on from an entry that exists. */
@@ -183,9 +196,9 @@ static bool pass(struct walk *w, struct stat *st, int *fd)
 	bool last = !*w->rest;
 
 	if (S_ISLNK(st->st_mode)) {
-		if (!is_magic(st) || (last && w->end == PATH_REPLACE))
+		if (!in_proc(st) || (last && w->end == PATH_REPLACE))
 			return follow(w, st, *fd);
-		if (p->actor.uid) /* it may lead to what this process has open */
+		if (p->actor.uid || p->holder.uid) /* it leads to whatever some process has open */
 			return stop(EACCES);
 		close_fd(fd);
 		p->magic = last;

@@ -92,8 +92,7 @@ static int privilege_drop(lua_State *L)
 	luaL_argcheck(L, user.uid != 0, 1, "expected another user than root");
 	user_credentials(user, &credentials);
 	if (!user_become(&credentials))
-		return fail(L, "denied", "cannot change to uid %u: %s", (unsigned)user.uid,
-		    strerror(errno));
+		return fail(L, "denied", "cannot change its user: %s", strerror(errno));
 	lua_pushboolean(L, true);
 	return 1;
 }

@@ -23,7 +23,7 @@ static struct {
 	bool assumed, dropped;
 	gid_t groups[USER_GROUPS]; /* root's */
 	int count;
-	int death_signal; /* the kernel clears it when the user changes */
+	int death_signal, dumpable; /* the kernel clears these when the user changes */
 } self;
 
 struct user user_owner(const struct stat *st)
@@ -75,6 +75,7 @@ static bool set_groups(int count, const gid_t *groups)
 bool user_assume(const struct credentials *c)
 {
 	prctl(PR_GET_PDEATHSIG, &self.death_signal);
+	self.dumpable = prctl(PR_GET_DUMPABLE);
 	self.count = getgroups(USER_GROUPS, self.groups);
 	self.assumed = self.count >= 0 && set_groups(c->count, c->groups);
 	if (self.assumed) {
@@ -99,6 +100,7 @@ void user_restore(void)
 	setfsgid(getegid());
 	set_groups(self.count, self.groups);
 	prctl(PR_SET_PDEATHSIG, self.death_signal);
+	prctl(PR_SET_DUMPABLE, self.dumpable == 1); /* or children could not use our pins */
 	self.assumed = false;
 	errno = error;
 }
