@@ -23,7 +23,7 @@ local EPIPE = 32 -- the reader of stdout, such as `head`, has exited
 local function reject_policy(command, options, why)
 	local status = exit.usage(why)
 	local policy = command.reports and not options.replay
-		and last_good.policy(options.policy, locator.find(options.policy, options.args))
+		and last_good.policy(options.policy, locator.find(options.policy, options.args), { reports = true })
 	if policy then require("cli.commands." .. command.name)(policy, options, why) end
 	return status
 end

@@ -5,6 +5,7 @@ local fs = require "core.fs"
 local log = require "core.log"
 local paths = require "util.paths"
 local proc = require "core.proc"
+local root_state = require "etcd.storage.root_state"
 local tables = require "util.tables"
 local task = require "core.task"
 local private = require "util.private"
@@ -127,7 +128,8 @@ end
 
 -- Returns whether launch/chooser.lua may start intact data with this etcd if the policy's program is missing.
 local function is_fallback(run, path)
-	local last = run.state:recall "exec"
+	local last, author = run.state:recall "exec"
+	if author and root_state.owns_wal(run.place.wal) then return true end
 	return type(last) ~= "table" or tables.any(last, function(word) return etcd_version.path(tostring(word)) == path end)
 end
 

@@ -2,10 +2,13 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local clusters = require "facts.clusters"
+local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local initial_cluster = require "launch.initial_cluster"
 local net = require "core.net"
 local guarded = require "util.guarded"
+local privilege = require "core.privilege"
+local root_state = require "etcd.storage.root_state"
 local tables = require "util.tables"
 local told = require "etcd.overrides"
 local variables = require "launch.variables"
@@ -23,7 +26,7 @@ local function endpoints(facts, members, list)
 	local seen = {}
 	for _, one in ipairs(facts.me.client_urls) do seen[one] = true end
 	for _, member in ipairs(members) do
-		for _, one in ipairs(member.client_urls) do seen[one] = true end
+		for _, one in ipairs(member.client_urls) do seen[one] = initial_cluster.writable(one) or seen[one] end
 	end
 	for _, instance in ipairs(facts.inventory and facts.inventory.instances or {}) do
 		for _, founder in ipairs(list) do
@@ -124,6 +127,10 @@ end
 local function start(allowed, facts, policy, state)
 	local data, last, author = facts.data_dir, nil, nil
 	if state then last, author = state:last() end
+	if last and author and not root_state.is_plain { last.state, last.initial_cluster, last.endpoints,
+		last.env.ETCD_INITIAL_CLUSTER_TOKEN } then
+		last = nil
+	end
 	local cluster_id = allowed.cluster_id or data.cluster_id
 	local my_id = allowed.member_id or data.member_id
 	local cluster = find_cluster(facts, cluster_id)
@@ -162,6 +169,20 @@ local function late_founding(allowed, facts)
 	} or nil
 end
 
+-- Returns whether a claim that another user can change has special characters that are not from the policy or provider.
+local function is_forged(facts, policy)
+	local claim = facts.data_dir.claim
+	local path = claim and policy.etcd.data_dir and datadir.of(policy).claim
+	if not claim or not path or not privilege.writer(path) then return false end
+	local token, own = claim.token or "", facts.me.token or ""
+	local unexplained = { token:sub(1, #own) == own and token:sub(#own + 1) or token }
+	for _, founder in ipairs(claim.list or {}) do
+		local listed = tables.find(facts.inventory and facts.inventory.instances, "etcd_name", founder.name)
+		table.insert(unexplained, { founder.peer_urls, not listed and founder.name })
+	end
+	return not root_state.is_plain(unexplained)
+end
+
 -- The configuration of etcd for what the gate has permitted.
 ---@param permit Permit
 ---@param action "new"|"start"  what it is for
@@ -171,6 +192,10 @@ end
 ---@return Config|nil, string?, Code?
 function config.make(permit, action, facts, policy, state)
 	local allowed = permit:take(action)
+	if is_forged(facts, policy) then
+		return nil, ("%s has special characters that are not from the policy or the provider; check who has changed it")
+			:format(datadir.of(policy).claim), "missing"
+	end
 	local late = action == "start" and late_founding(allowed, facts)
 	if late or action == "new" then
 		local me, why, code = known_me(facts, {})

@@ -103,10 +103,13 @@ end
 
 -- Starts what the chooser offers in place of a command that cannot be executed. Returns what program.become does.
 local function exec_otherwise(run, f, made, why)
-	local record = launches.read(run.state)
-	local choice = chooser.choose(record, f, { previous = run.supervisor and run.supervisor.previous(), exec_failed = {
+	local record, roots = launches.read(run.state), root_state.owns_wal(run.place.wal)
+	if roots and record.exec_author then record.exec = nil end -- that user could not start this data
+	local previous = run.supervisor and run.supervisor.previous()
+	if roots and previous and record.last_good and record.last_good.launch.author then previous = nil end
+	local choice = chooser.choose(record, f, { previous = previous, exec_failed = {
 		last_usable = record.exec ~= nil and not program.unusable(record.exec),
-		owns_data = f.data_dir.state == "member" and program.may_own(run.policy.etcd.data_dir),
+		owns_data = f.data_dir.state == "member" and (roots or program.may_own(run.policy.etcd.data_dir)),
 	} })
 	if not choice.argv or program.unusable(choice.argv) then return nil, why end
 	local permitted, refusal = root_state.become(choice.author)
@@ -267,14 +270,15 @@ function handover.write(run, turn)
 	if not made then return nil, why, code end
 	local unsplit = plan.action ~= "standby" and config.unsplit(run.policy, f.me.etcd_version)
 	if unsplit then log.warn(unsplit) end
-	local how = { journal = journal_of(run.state) }
+	local how, withheld = { journal = journal_of(run.state) }, nil
 	if f.data_dir.state == "member" and plan.action == "start" then
 		local last, author = run.state:recall "outputs"
 		how.last, how.printed, how.may_lack = not author and last or {}, last and last["-"], run.policy.exec ~= nil
+		withheld = author and (". The last output is not reused, because %s"):format(root_state.describe(author))
 	end
 	made.claimed = (run.no_exec or not run.policy.exec) and f.data_dir.claimed or nil
 	local ok, texts = output.write(told(run.policy, made), run.policy.output, how)
-	if not ok then return nil, texts end
+	if not ok then return nil, texts .. (withheld or "") end
 	if plan.action == "standby" or run.policy.last_good then return made end
 	if not run.supervisor then generated_job.report_unguarded(run, made, texts) end
 	if not f.me.running then locator.record(run, f.me.peer_urls[1], made.member_id) end

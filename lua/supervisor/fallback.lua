@@ -2,6 +2,7 @@
 -- out what launch/chooser.lua chooses. Rollbacks are enabled by keep.rollout, `upgrade` and `etcd-bootstrap restart`,
 -- and by a space quota that the data exceeds. Nothing here touches etcd's data or stops etcd.
 -- SPDX-License-Identifier: MIT
+local datadir = require "etcd.storage.datadir"
 local fs = require "core.fs"
 local log = require "core.log"
 local chooser = require "launch.chooser"
@@ -99,9 +100,10 @@ function fallback:previous_program()
 end
 
 -- Chooses, and takes on the rights of the choice's author.
-local function choose(record, f, inputs)
+local function choose(self, record, f, inputs)
 	local choice = chooser.choose(record, f, inputs)
-	local permitted, refusal = root_state.become(choice.author)
+	if not choice.author then return choice end
+	local permitted, refusal = root_state.become(choice.author, datadir.of(self.services.policy).wal)
 	if permitted then return choice end
 	log.error("cannot start etcd as it last ran: " .. refusal)
 	return chooser.choose({ last_good = record.last_good }, f, { installed = inputs.installed, refused = inputs.refused })
@@ -116,7 +118,7 @@ function fallback:review_version(f)
 	if f.me.running then return nil end
 	local record = read(self)
 	local inputs = { installed = f.me.etcd_version, refused = self.refused, previous = self:previous_program() }
-	local choice = choose(record, f, inputs)
+	local choice = choose(self, record, f, inputs)
 	self.bypassed = choice.kind == "previous binary" and { inputs = inputs, reason = choice.reason } or nil
 	if self.bypassed then f.me.etcd_version = record.last_good.version end
 	return choice.kind == "none" and choice.reason .. ", or start the service with --override version" or nil
@@ -144,10 +146,10 @@ function fallback:prepare(command, f)
 	review_quota(self, f, self.wanted)
 	local record, inputs = read(self), self.bypassed and self.bypassed.inputs or {}
 	inputs.wanted = self.wanted
-	local choice = choose(record, f, inputs)
+	local choice = choose(self, record, f, inputs)
 	if choice.file and not fs.write(choice.file.path, choice.file.text, { inherit = true,
 		mode = ("%04o"):format((fs.stat(choice.file.path) or { mode = 384 }).mode & 511) }) then
-		choice = choose({ last_good = record.last_good }, f, inputs) -- no rollback without its file
+		choice = choose(self, { last_good = record.last_good }, f, inputs) -- no rollback without its file
 	end
 	self.eligible = f.data_dir.state ~= "empty" or chooser.may_roll_back(record, f, self.wanted)
 	self.reverted = choice.kind == "rollback" and choice.reason or nil

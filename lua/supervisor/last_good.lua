@@ -153,13 +153,8 @@ local function policy_of(record, path, state_dir)
 	return policy
 end
 
----Returns the policy that repeats a node's last good launch, or nil and why there is none. If that is another user's
----record, root becomes that user.
----@param path string  of the policy file
----@param entry LocatorEntry?
----@return Policy?, string?
-function last_good.policy(path, entry)
-	local store = entry and states.open(entry.state_dir, { readonly = true })
+local function recorded_policy(path, entry, shared_only)
+	local store = entry and states.open(entry.state_dir, { readonly = true, shared_only = shared_only })
 	local record = store and launches.read(store).last_good
 	if not entry or not store or not record then return nil end
 	local built, policy = pcall(policy_of, record, path, entry.state_dir)
@@ -171,7 +166,24 @@ function last_good.policy(path, entry)
 	elseif record.launch.secret then
 		return nil, ("etcd needs a secret (%s), and secrets are not saved"):format(record.launch.secret)
 	end
-	local permitted, refusal = root_state.become(record.launch.author)
+	return policy
+end
+
+---Returns the policy that repeats a node's last good launch, or nil and why there is none. If that is another user's
+---record, root becomes that user.
+---@param path string  of the policy file
+---@param entry LocatorEntry?
+---@param options {reports: boolean}?  reports: etcd will not be started
+---@return Policy?, string?
+function last_good.policy(path, entry, options)
+	local policy, message = recorded_policy(path, entry)
+	if entry and message and root_state.needed(entry.state_dir) then -- the service may have run as its user since
+		policy = recorded_policy(path, entry, true)
+	end
+	if not policy then return nil, message end
+	local author = policy.last_good.launch.author
+	local wal = author and not (options and options.reports) and datadir.of(policy).wal or nil
+	local permitted, refusal = root_state.become(author, wal)
 	return permitted and policy, refusal
 end
 

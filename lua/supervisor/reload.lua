@@ -3,8 +3,10 @@
 -- A reload cancels the pass and the jobs' steps, so that none acts on a policy that is gone. Work that may take longer
 -- than the time between two reloads, such as a backup or measuring the links, therefore runs in a task of its own.
 -- SPDX-License-Identifier: MIT
+local exit = require "reconcile.exit"
 local fs = require "core.fs"
 local log = require "core.log"
+local root_state = require "etcd.storage.root_state"
 local task = require "core.task"
 local clean = require "report.plan".clean
 local machine = require "supervisor.machine"
@@ -91,6 +93,9 @@ end
 ---@param edited boolean  the file has changed
 function reload.recheck(node, edited)
 	if not node.services.policy.last_good then return end
+	if root_state.dropped and not node.services.etcd.child then
+		return machine.exit(node, exit.failed "etcd has not started. Exiting, so that the service is restarted as root")
+	end
 	local policy, message = read_policy(node)
 	if policy then
 		adopt(node, policy)

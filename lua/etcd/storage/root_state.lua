@@ -9,10 +9,16 @@ local log = require "core.log"
 local paths = require "util.paths"
 local privilege = require "core.privilege"
 local proc = require "core.proc"
+local state_file = require "util.state_file"
+local tables = require "util.tables"
 
 local root_state = {}
 
-local NAME = "/etcd-bootstrap.root"
+root_state.dropped = false -- whether `become` has given up root
+
+local NAME, RECORD = "/etcd-bootstrap.root", "/launches.json"
+local OTHERS = tonumber("022", 8) -- may write
+local NOBODY = 65534 -- see User
 
 ---Returns whether this process is root, and another user can change a state directory or one of its parents.
 ---@param state_dir string
@@ -46,15 +52,81 @@ function root_state.create(state_dir)
 	return ok and directory or state_dir, message
 end
 
+-- Root's directory may not outlast a container, while the state directory's volume does. The user can delete a
+-- directory of root's there, but cannot put a file into it.
+local function on_volume(state_dir)
+	return ("%s%s/%s.json"):format(state_dir, NAME, root_state.directory(state_dir):match "[^/]*$")
+end
+
+local function write_on_volume(state_dir, record)
+	local path, directory = on_volume(state_dir), state_dir .. NAME
+	local stat = fs.stat(directory)
+	if stat and (not record or stat.uid ~= 0 or stat.mode & OTHERS ~= 0) then -- as after `chown -R`
+		fs.remove(path)
+		fs.rmdir(directory)
+	end
+	return record and fs.mkdir(directory, { mode = "0700" }) and state_file.write(path, record)
+end
+
+---Returns root's record, if it has one that no other user can have written.
+---@param state_dir string
+---@return table?
+function root_state.read(state_dir)
+	for _, path in ipairs { on_volume(state_dir), root_state.directory(state_dir) .. RECORD } do
+		local origin = {}
+		local record = state_file.read(path, origin)
+		if record and not origin.author then return record end
+	end
+end
+
+---@param state_dir string
+---@param record table
+---@return true?, string?
+function root_state.write(state_dir, record)
+	local ok
+	local directory, message = root_state.create(state_dir)
+	if directory ~= state_dir then ok, message = state_file.write(directory .. RECORD, record) end
+	local lasts = ok and (fs.stat(directory) or {}).device == (fs.stat(state_dir, { follow = true }) or {}).device
+	if write_on_volume(state_dir, not lasts and record) or ok then return true end
+	return nil, message or ("another user can change every parent of %s"):format(state_dir)
+end
+
+---Returns whether a stored value has only strings that no template needs to quote.
+---@param value any
+---@return boolean
+function root_state.is_plain(value)
+	if type(value) ~= "table" then return type(value) ~= "string" or not value:find "[^%w_@%%+=:,./%[%]-]" end
+	return not tables.any(value, function(entry) return not root_state.is_plain(entry) end)
+end
+
+---Returns a clause which says that a user can change the record of the last start.
+---@param author User
+---@return string
+function root_state.describe(author)
+	local group = author.gid == NOBODY and "other users" or "group " .. author.gid
+	return ("%s can change the record of etcd's last start"):format(author.uid == NOBODY and group or "uid " .. author.uid)
+end
+
+---Returns whether this process is root, and no other user can run etcd on a WAL directory.
+---@param wal string?
+---@return boolean
+function root_state.owns_wal(wal)
+	local stat = wal and proc.uid() == 0 and fs.stat(wal, { follow = true })
+	return stat and stat.uid == 0 and stat.mode & OTHERS == 0 or false
+end
+
 ---Gives up root for the rest of this process, in order to act on a user's record.
 ---@param author User?  nil for a record that can be trusted
+---@param wal string?  the WAL directory, if etcd is to be started
 ---@return true?, string?
-function root_state.become(author)
+function root_state.become(author, wal)
 	if not author or proc.uid() ~= 0 then return true end
-	local reason = ("the record of etcd's last start can be changed by uid %d"):format(author.uid)
+	local reason = root_state.describe(author)
+	if root_state.owns_wal(wal) then return nil, ("%s, but only root can use %s"):format(reason, wal) end
 	local ok, message = privilege.drop(author)
-	if not ok then return nil, ("%s, and root %s"):format(reason, message) end
-	log.warn(reason .. ", so this process continues as that user. To run it as root, correct the fault and start it again")
+	if not ok then return nil, ("%s, and this process %s"):format(reason, message) end
+	root_state.dropped = true
+	log.warn(reason .. ", so this process continues with those rights instead of root's, until it is restarted")
 	return true
 end
 

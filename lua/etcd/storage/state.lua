@@ -33,8 +33,7 @@ State.__index = State
 -- The keys of which root keeps a copy; see root_state.lua. Root's copy of a fallback replaces the shared value. The
 -- other keys describe the latest start, whoever made it, so their copies only show whether that was root.
 local COPIED = { exec = "fallback", last_good = "fallback", fallback = "fallback", outputs = "fallback",
-	config = "latest", launch = "latest" }
-local COPIES = "/launches.json"
+	config = "latest", launch = "latest", me = "latest" }
 
 -- Checks for the entries of the journal, and the tables that each remembered value must contain.
 local function is_id(value)
@@ -148,14 +147,13 @@ local function store(self, name, value)
 	return true
 end
 
-local function load_copies(self, author)
+local function load_copies(self, author, shared_only)
 	if not author and not root_state.needed(self.dir) then return end
 	-- The author is saved too, or a user could have root save that user's values in a directory of root's.
 	self.author = author or self.memory.author
 	self.memory.author = self.author
-	local origin = {}
-	local document = next(self.memory) and state_file.read(root_state.directory(self.dir) .. COPIES, origin)
-	self.copies = document and not origin.author and memory_of(document) or {}
+	local document = not shared_only and next(self.memory) and root_state.read(self.dir)
+	self.copies = document and memory_of(document) or {}
 	self.copies_text = document and json.encode(self.copies)
 end
 
@@ -163,11 +161,9 @@ end
 local function store_copies(self)
 	local text = self.copies and not self.readonly and root_state.needed(self.dir) and json.encode(self.copies)
 	if not text or text == self.copies_text or not self.copies_text and not next(self.copies) then return end
-	local directory, message = root_state.create(self.dir)
-	if directory ~= self.dir then message = select(2, state_file.write(directory .. COPIES, self.copies)) end
-	if message and self.author and not self.warned then
-		log.warn(("cannot save root's own record of this start, so a fallback would run as uid %d: %s")
-			:format(self.author.uid, message))
+	local _, message = root_state.write(self.dir, self.copies)
+	if message and not self.warned then
+		log.warn("cannot save root's own record of this start, so a fallback would not run as root: " .. message)
 	end
 	self.copies_text, self.warned = not message and text or self.copies_text, message
 end
@@ -242,14 +238,14 @@ local function claim_dir(dir, policy)
 		why = ("%s; create the state directory for this user, or set the policy key `state_dir`"):format(why)
 	end
 	if not fine then return nil, why, code == "conflict" and "io" or code end -- a conflict is the lock's
-	local stat = fs.stat(dir, { follow = true })
+	local lock
+	lock, why, code = fs.lock(dir .. "/lock")
+	local stat = lock and fs.stat(dir, { follow = true })
 	if stat and stat.mode & 63 ~= 0 then
 		log.warn(("the state directory %s is accessible to other users; %s"):format(dir, ownership.shared(dir, policy)
 			and "it has other uses too, so keep its mode, and prefer a dedicated `state_dir`"
 			or "run chmod 700 " .. shell.path(dir)))
 	end
-	local lock
-	lock, why, code = fs.lock(dir .. "/lock")
 	if lock then return lock end
 	if code == "conflict" then
 		why = ("another run is in progress on this node and holds %s/lock; wait for that run, or stop the "
@@ -259,8 +255,9 @@ local function claim_dir(dir, policy)
 end
 
 ---@param dir string
----@param o {readonly: boolean?, policy: Policy?}?  readonly: no lock, no write, a missing directory is an empty
----memory. policy: a new directory is for the owner of its data directory
+---@param o {readonly: boolean?, policy: Policy?, shared_only: boolean?}?  readonly: no lock, no write, a missing
+---directory is an empty memory. policy: a new directory is for the owner of its data directory. shared_only: root
+---ignores its own copies
 ---@return State|nil, string?, Code?
 function state.open(dir, o)
 	o = o or {}
@@ -272,7 +269,7 @@ function state.open(dir, o)
 	end
 	local origin = {}
 	self.record, self.memory = load(self, "journal.json", journal_of), load(self, "memory.json", memory_of, origin)
-	load_copies(self, origin.author)
+	load_copies(self, origin.author, o.shared_only)
 	self.texts = { ["journal.json"] = json.encode(self.record), ["memory.json"] = json.encode(self.memory) }
 	if self.unsupported and self.lock then -- saving would overwrite the newer file
 		self.lock:close()

@@ -12,6 +12,7 @@ local launched = lazy "launch.launched"
 local launches = lazy "launch.launches"
 local multihomed = require "reconcile.observe.multihomed"
 local names = require "reconcile.observe.hostnames"
+local root_state = require "etcd.storage.root_state"
 local states = require "etcd.storage.state"
 
 local me = {}
@@ -20,8 +21,9 @@ local me = {}
 -- An address that is on no interface of this machine cannot be checked, and a copied disk would carry another
 -- machine's: an empty disk without a claim must not act by it.
 function me.remembered(run, data)
-	local known, set = run.state:recall "me", (run.configured or run.policy).etcd
+	local set, known, author = (run.configured or run.policy).etcd, run.state:recall "me"
 	if not known then return nil end
+	if author and run.acts and not root_state.is_plain(known) then return nil end -- it would reach root's outputs
 	if known.address then
 		known.peer_urls = { net.join(set.peer_scheme, known.address, set.peer_port) }
 		known.client_urls = { net.join(set.scheme, known.address, set.client_port) }
@@ -33,15 +35,16 @@ end
 
 -- What the log, and after it the policy and the interfaces, tell of a machine whose data must start -> Me
 local function unremembered(run, data)
-	local mine = identity.me(run.policy, nil)
+	local mine, exposed = identity.me(run.policy, nil), run.place.path and root_state.needed(run.place.path)
+	local function usable(value) return not exposed or root_state.is_plain(value) end
 	for _, founder in ipairs(data.founders or {}) do
-		local url = founder.id == data.member_id and net.url(founder.peer_urls[1])
+		local url = founder.id == data.member_id and usable(founder.peer_urls) and net.url(founder.peer_urls[1])
 		if url then mine.address, mine.peer_urls = url.host, founder.peer_urls end
-		if url and not check.member_name(founder.name) then mine.name = mine.name or founder.name end
+		if url and usable(founder.name) and not check.member_name(founder.name) then mine.name = mine.name or founder.name end
 	end
 	if data.state ~= "member" then return mine end
 	for _, member in ipairs(not data.locked and database.members(run.place.database) or {}) do
-		local url = member.id == data.member_id and member.peer_urls[1] and net.url(member.peer_urls[1])
+		local url = member.id == data.member_id and usable(member.peer_urls) and net.url(member.peer_urls[1] or "")
 		if url and identity.is_local(url.host) then mine.address, mine.peer_urls = url.host, member.peer_urls end
 	end
 	mine.name = mine.name or "id-" .. etcd.hex(data.member_id)

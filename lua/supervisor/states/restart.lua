@@ -4,6 +4,8 @@ local log = require "core.log"
 local backoff = require "util.backoff"
 local intervention = require "supervisor.states.intervention"
 local machine = require "supervisor.machine"
+local root_state = require "etcd.storage.root_state"
+local statuses = require "reconcile.exit"
 
 local restart = {}
 
@@ -40,6 +42,9 @@ end
 function restart.on_exit(node, exit)
 	restart.record_exit(node, exit)
 	if node.services.fallback:exited(exit) then exit.answer = "again" end
+	if root_state.dropped and exit.class ~= "removed" then -- etcd or its wrapper may need root
+		return machine.exit(node, statuses.failed(exit.why .. ". Exiting, so that the service is restarted as root"))
+	end
 	if not node.jobs:call("exited", exit) and exit.answer == "person" then
 		return intervention.request(node, exit.why, intervention.watch_inputs(node))
 	end

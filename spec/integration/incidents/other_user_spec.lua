@@ -102,6 +102,46 @@ describe("root, in the directories of etcd's user,", function()
 		end
 	end)
 
+	world.it("keeps its record on the state directory's volume, which outlasts a container", function(w)
+		set_up(w)
+		sh(w, "mkdir etcd-bootstrap.root")
+		local wrap = { "unshare", "-m", "sh", "-ec", 'mount -t tmpfs -o mode=755 none "$0/etcd-bootstrap.root"; exec "$@"', w.root }
+		for _, policy in ipairs { {}, NO_PROGRAM } do
+			local run = w:boot("a", { wrap = wrap, policy = policy })
+			w:must_work "a"
+			assert.equal(w.root .. "/etcd", fs.realpath(("/proc/%d/exe"):format(run.pid)))
+			w:stop "a"
+		end
+	end)
+
+	world.it("starts data that only root can use with the etcd on PATH, rather than by that user's record", function(w)
+		found(w)
+		sh(w, "rm -r etcd-bootstrap.root")
+		tamper(w)
+		assert.matches("only root can use", command(w, 2, "supervise", { policy = TYPO }):log())
+		w:boot("a", { policy = NO_PROGRAM, env = { PATH = w.root .. ":/usr/bin:/bin" } })
+		w:must_get("a", "key", "value")
+		assert.equal("", sh(w, "cat home/ran"))
+	end)
+
+	world.it("exits to be restarted if etcd fails as that user", function(w)
+		found(w)
+		sh(w, "chown -R 4001:4001 home; rm -r etcd-bootstrap.root; sed -i 's/^exec.*/exit 1/' home/planted")
+		tamper(w)
+		assert.equal(1, kept.keep(w, "a", TYPO):exit(60))
+	end)
+
+	world.it("writes no stored value that needs quoting to an output", function(w)
+		found(w)
+		local path = w.root .. "/home/data.state/memory.json"
+		local memory = json.decode(world.read(path))
+		memory.config.state, memory.me.token = "existing\nPLANTED=1", "$(PLANTED)"
+		assert(fs.write(path, json.encode(memory), { owner = "4001:4001" }))
+		local raw = "{ ['-'] = function(config) return json.encode(config.env) end }"
+		local text = command(w, 0, "run", { "--no-exec", policy = { output = raw, discover = "command { 'false' }" } }):stdout()
+		assert.same({ true }, { text:find "ETCD_NAME" ~= nil, (text:find "PLANTED") })
+	end)
+
 	world.it("keeps a replaced binary out of that user's reach", function(w)
 		set_up(w)
 		kept.founded(w, "a")
@@ -146,7 +186,7 @@ describe("root, in the directories of etcd's user,", function()
 		command(w, 0, "backup")
 		for _, words in ipairs { { "restore", "latest", "--aside", "--yes" }, { "recover", "--yes" } } do
 			w:stop "a"
-			command(w, 0, words[1], { table.unpack(words, 2) })
+			command(w, 0, words[1], { wrap = { "setpriv", "--bounding-set=-sys_ptrace" }, table.unpack(words, 2) })
 			w:boot "a"
 			w:must_get("a", "key", "value")
 		end
