@@ -17,6 +17,7 @@ local SHAPE = { DescribeInstancesResponse = {
 		placement = { availabilityZone = true },
 		networkInterfaceSet = { item = { {
 			attachment = { deviceIndex = true, networkCardIndex = true }, privateIpAddress = true,
+			association = { publicIp = true },
 			ipv6AddressesSet = { item = { { ipv6Address = true, isPrimaryIpv6 = true } } },
 		} } },
 		tagSet = { item = { { key = true, value = true } } },
@@ -74,8 +75,8 @@ local function items(set)
 	return set and set.item or {}
 end
 
--- Returns the interfaces with device index 0, of which each network card may have one.  The primary one comes first.
-local function first_interfaces(machine)
+-- Each network card may have an interface with device index 0.
+local function primary_interface(machine)
 	local all, list = items(machine.networkInterfaceSet), {}
 	for _, interface in ipairs(all) do
 		local attachment = interface.attachment or {}
@@ -83,7 +84,7 @@ local function first_interfaces(machine)
 			table.insert(list, (attachment.networkCardIndex or "0") == "0" and 1 or #list + 1, interface)
 		end
 	end
-	return list[1] and list or { all[1] or {} }
+	return list[1] or all[1] or {}
 end
 
 -- Returns the interfaces' IPv6 addresses, sorted because EC2 defines no order.
@@ -108,7 +109,7 @@ end
 -- Between regions that reach each other by public addresses alone, the same private address may be that of two
 -- machines, so it is left out where it is not reached.
 local function addresses(machine, region, near)
-	local interface = first_interfaces(machine)[1]
+	local interface = primary_interface(machine)
 	local private = some(machine.privateIpAddress) or some(interface.privateIpAddress)
 	return {
 		private_v4 = (not near or near == region) and private or nil,
@@ -116,6 +117,22 @@ local function addresses(machine, region, near)
 		public_v4 = some(machine.ipAddress),
 		hostname = some(machine[near and "dnsName" or "privateDnsName"]),
 	}
+end
+
+-- Returns the addresses of all interfaces, for each kind that has a choice. An interface's secondary IPv4 addresses are
+-- left out: Kubernetes gives dozens of them to pods, and each would be probed.
+local function other_addresses(machine, primary)
+	local interfaces = items(machine.networkInterfaceSet)
+	local all = { private_v4 = {}, public_v4 = {}, private_v6 = all_v6(interfaces) }
+	for _, interface in ipairs(interfaces) do
+		all.private_v4[#all.private_v4 + 1] = some(interface.privateIpAddress)
+		all.public_v4[#all.public_v4 + 1] = some((interface.association or {}).publicIp)
+	end
+	for kind, list in pairs(all) do
+		table.sort(list)
+		if not primary[kind] or not list[2] then all[kind] = nil end
+	end
+	return next(all) and all
 end
 
 -- "User initiated (2026-01-02 03:04:05 GMT)", moto says UTC; many reasons come without a time.
@@ -135,11 +152,10 @@ function instances.of(machine, region, near)
 	for _, tag in ipairs(items(machine.tagSet)) do
 		tags[tag.key or ""] = tag.value or ""
 	end
-	local interfaces = first_interfaces(machine)
-	local v6, _, advice = all_v6(interfaces), own_v6(machine, interfaces[1])
+	local primary, _, advice = addresses(machine, region, near), own_v6(machine, primary_interface(machine))
 	return {
-		id = machine.instanceId, name = machine.instanceId, addresses = addresses(machine, region, near),
-		other_addresses = v6[2] and { private_v6 = v6 }, address_advice = advice and { private_v6 = advice },
+		id = machine.instanceId, name = machine.instanceId, addresses = primary,
+		other_addresses = other_addresses(machine, primary), address_advice = advice and { private_v6 = advice },
 		zone = machine.placement and machine.placement.availabilityZone, region = region,
 		launched = date.parse(machine.launchTime or "") or 0, since = since(machine.reason), tags = tags,
 		state = machine.instanceState and machine.instanceState.name,

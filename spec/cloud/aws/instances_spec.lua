@@ -127,7 +127,8 @@ describe("DescribeInstances", function()
 			launched = 1767323045, since = 0, tags = { Name = "etcd & <friends>", ["aws:autoscaling:groupName"] = "etcd", empty = "" },
 			addresses = { private_v4 = "10.0.0.11", private_v6 = "2001:db8::11", public_v4 = "54.194.252.215",
 				hostname = "ip-10-0-0-11.eu-west-1.compute.internal" },
-			other_addresses = { private_v6 = { "2001:db8::11", "2001:db8::12" } },
+			other_addresses = { private_v4 = { "10.0.0.11", "10.0.9.11" },
+				private_v6 = { "2001:db8::11", "2001:db8::12", "2001:db8::9" } },
 		}, made[1])
 		assert.same({ "booting", { private_v6 = "fd00::2" }, "eu-west-1a" }, { made[2].state, made[2].addresses, made[2].zone })
 		assert.same({ "dead", {}, 1767326400 }, { made[3].state, made[3].addresses, made[3].since })
