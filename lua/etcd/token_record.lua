@@ -26,6 +26,14 @@ function token_record.read(via, keep, cluster_id)
 		and value.sha256:match "^%x+$" or false
 end
 
+---Returns whether a failed `read` may succeed if it is repeated.
+---@param code Code?
+---@param status integer?
+---@return boolean
+function token_record.is_transient(code, status)
+	return code == "timeout" or code == "unreachable" or code == "refused" or status == 503 or status == 504
+end
+
 ---(waits) Records a digest unless it is there already. Returns false if this node is not the coordinator.
 ---@param seat Seat
 ---@param via Via

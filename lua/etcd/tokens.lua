@@ -1,9 +1,21 @@
--- The cluster tokens of restores and recoveries. A token names the data and the revision step, so nodes that disagree
--- on either compute different cluster IDs. The formats are part of the protocol between releases.
+-- Cluster tokens. That of a restore or recovery names the data and the revision step, so nodes that disagree on either
+-- compute different cluster IDs. The formats are part of the protocol between releases.
 -- SPDX-License-Identifier: MIT
+local crypto = require "core.crypto"
+
 local tokens = {}
 
+tokens.DEFAULT = "etcd-cluster" -- of the policy key etcd.token
+
 local BACKUP = "%-((%x+)%-" .. ("%d"):rep(20) .. "%-%d+T%d+Z)%-%x+$"
+
+---Returns the token of a bootstrap. With the names in it, other nodes at the same addresses form another cluster.
+---@param prefix string
+---@param names string[]  of the initial members, sorted
+---@return string
+function tokens.bootstrap(prefix, names)
+	return prefix .. "-" .. crypto.hex(crypto.sha256(table.concat(names, ","))):sub(1, 8)
+end
 
 ---Returns the token of a restore. With one step it is that of the releases which knew no other, so that both can
 ---restore one cluster together.

@@ -2,7 +2,6 @@
 -- machine runs which member, and which cluster the list would found.  Pure: a look, a replayed recording, a test and
 -- a simulated world all derive their facts here.
 -- SPDX-License-Identifier: MIT
-local crypto = require "core.crypto"
 local data_sets = require "facts.data_sets"
 local etcd = require "core.etcd"
 local alive = require "facts.liveness"
@@ -15,12 +14,10 @@ local tokens = require "etcd.tokens"
 
 local conclude = {}
 
--- The token contains a digest of the machines' names, so that other machines at the same addresses found another
--- cluster.
 local function token_of(list, configured)
 	local called = {}
 	for i, founder in ipairs(list) do called[i] = founder.name end
-	return configured .. "-" .. crypto.hex(crypto.sha256(table.concat(called, ","))):sub(1, 8)
+	return tokens.bootstrap(configured, called)
 end
 
 -- The cluster that the machines of this list would found, with the ids that etcd computes for it -> Founding | nil:

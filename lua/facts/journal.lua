@@ -156,7 +156,7 @@ end
 
 ---Forgets a cluster that has turned out to be a neighbour's, or it would keep this node from bootstrapping its own.
 ---@param kept Journal
----@param cluster Cluster
+---@param cluster {id: Id}
 function journal.forget_foreign(kept, cluster)
 	if kept.seen == cluster.id then kept.seen, kept.dead_since, kept.pending_since = nil, {}, {} end
 end

@@ -113,6 +113,13 @@ local function with_partial_list(plan, partial, rows)
 	return plan
 end
 
+-- The policy does not see a cluster at secondary addresses, and would blame the nodes that do not answer its roll call.
+local function with_unproven(plan, f)
+	if f.clusters[1] or plan.action ~= "wait" and plan.action ~= "claim" then return plan end
+	local reason, _, advice = gate.foreign_cluster(f)
+	return { action = "wait", reason = reason, advice = advice, cause = "address-ambiguous", warn = true, row = plan.row }
+end
+
 -- Returns the turn for a removal that the gate permits. The facts of a read-only command have no approvals.
 local function with_approval(judge, turn)
 	local f, plan = turn.facts, turn.plan
@@ -141,6 +148,7 @@ local function review(judge, f, rows, plan, why)
 		reason = why .. ". Starting etcd anyway because the data directory is intact" }
 	if f.data_dir.incomplete and plan.action == "start" then plan = with_incomplete_data(plan, f) end
 	if f.partial_list then plan = with_partial_list(plan, f.partial_list, rows) end
+	if f.unproven then plan = with_unproven(plan, f) end
 	if f.me.no_certificate then plan = without_certificate(plan, f) end
 	if judge.unkept then plan = without_memory(plan, judge.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then

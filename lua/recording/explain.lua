@@ -97,8 +97,13 @@ end
 explain.seen = {
 	paused = function(f) return f.paused and "the pause file exists" or "no pause file" end,
 	version = versions, ["one-at-a-time"] = clusters, rivals = clusters, ["incomplete-list"] = list,
-	["foreign-cluster"] = function(f)
-		local partial = f.partial_list
+	["foreign-cluster"] = function(f, plan)
+		local partial, unproven = f.partial_list, f.unproven
+		if unproven then
+			return ("only a %s address leads to cluster %s"):format(unproven.remembered and "remembered" or "secondary",
+				plans.hex(unproven.cluster_id))
+		end
+		if plan.action ~= "add" then return nil end -- the rule has nothing to examine
 		if not partial then return "every running voter is listed" end
 		return ("unlisted voters: %s; the cluster's etcd.token is %s"):format(table.concat(partial.unlisted, ", "),
 			not partial.recorded and "unknown" or partial.recorded == partial.own and "the same" or "another")
@@ -137,11 +142,11 @@ explain.seen = {
 function explain.gate(turn, overrides)
 	local lines, refusal = {}, turn.refusal
 	for _, rule in ipairs(gate.rules()) do
-		if rule.actions[turn.action] then
+		local seen = rule.actions[turn.action] and explain.seen[rule.name](turn.facts, turn.plan)
+		if seen then
 			local refuses = refusal and refusal.rule == rule.name
 			local word = refuses and "refuses" or overrides[rule.name] and "is overridden" or "passes"
-			lines[#lines + 1] = ("rule %s for %s: %s: %s"):format(rule.name, turn.action,
-				explain.seen[rule.name](turn.facts, turn.plan), word)
+			lines[#lines + 1] = ("rule %s for %s: %s: %s"):format(rule.name, turn.action, seen, word)
 			if refuses then return lines end
 		end
 	end

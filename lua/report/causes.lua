@@ -43,6 +43,13 @@ local HOST = NODE .. "#faults-outside-etcd"
 ---The declarations, by code.
 ---@type table<string, table>
 causes.TABLE = {
+	["address-ambiguous"] = {
+		meaning = "A cluster uses secondary addresses, and a new node cannot tell it from a neighbour's; that is critical "
+			.. "on a node that waits.",
+		runbook = "guides/cluster-identity.md#a-cluster-on-secondary-addresses", severity = "warning",
+		variants = { waiting = { severity = "critical", logged = false,
+			explains = all(WRONG_CLUSTER, { "port-closed", "port-filtered", "no-quorum", "refused" }) } },
+	},
 	["address-not-local"] = {
 		meaning = "etcd is to listen on an address that this node does not have.",
 		runbook = HOST, severity = "critical", external = true,
@@ -100,7 +107,7 @@ causes.TABLE = {
 		explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE),
 	},
 	["foreign-cluster"] = {
-		meaning = "The cluster that responds at the listed nodes is that of another environment, with another `etcd.token`.",
+		meaning = "The cluster that responds has another `etcd.token`, or only the state directory leads to it.",
 		runbook = "guides/cluster-identity.md#a-neighbours-cluster", severity = "critical", logged = false,
 		explains = WRONG_CLUSTER,
 	},

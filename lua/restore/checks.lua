@@ -11,6 +11,7 @@ local drill = require "standing.drill"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local join_check = require "restore.order.join_check"
+local gate = require "core.gate"
 local log = require "core.log"
 local minor = require "etcd.version".minor
 local old_data = require "restore.old_data"
@@ -95,6 +96,9 @@ local function members_known(_, f)
 end
 
 local function no_other_cluster(job, f)
+	if f.unproven and (f.unproven.quorum or f.unproven.cluster_id ~= job.cluster_id) then
+		return (gate.foreign_cluster(f))
+	end
 	for _, probe in pairs(f.probes) do
 		if clusters.is_etcd(probe) and probe.cluster_id and probe.cluster_id ~= job.cluster_id then
 			return ("a member of cluster %s is running at %s; stop that etcd first to avoid a split brain")

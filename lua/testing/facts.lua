@@ -101,6 +101,7 @@ local AS_GIVEN = {
 	keeps = check.boolean, quick = check.boolean, ancestry = check.table, superseded_by = check.text,
 	forks = check.texts, began = check.table, quorum_at = check.number, quorum_lost = check.number, fork = check.table,
 	order = check.table, twin = check.text, maintenance = check.text, partial_list = check.table,
+	unproven = check.table, unrecognizable = check.table,
 	repair = check.table, approvals = check.table, unfinished_restore = check.table, damaged = check.table,
 	recovery = check.table, pause_unknown = check.text, pending_restart = check.texts,
 }

@@ -7,7 +7,7 @@ local proc = require "core.proc"
 local yaml = require "core.yaml"
 
 local PAGES = {
-	{ path = "docs/runbooks/node-will-not-join.md", messages = 16 },
+	{ path = "docs/runbooks/node-will-not-join.md", messages = 18 },
 	{ path = "docs/runbooks/recover-refused.md", messages = 41 },
 	{ path = "docs/reference/backup-and-restore.md", messages = 8 },
 }

@@ -51,6 +51,33 @@ local function search_neighbours(expect)
 	end
 end
 
+-- Each plan would be safe in the empty node's own cluster.
+local function search_unproven(expect)
+	local function beside(me, members, learner)
+		local f = build.facts(me, "abcd", { c = me == "d" and "dead" or nil })
+		f.probes = { ["i-c"] = learner and build.etcd("c", "learner", members) or build.probe("c", "refused") }
+		for name in ("ab"):gmatch "." do f.probes["i-" .. name] = build.etcd(name, "quorum", members) end
+		return f
+	end
+	local remove = { action = "remove", member = build.id "c" }
+	for _, case in ipairs {
+		{ beside("c", build.members "ab"), ADD },
+		{ beside("c", build.members "abc"), remove },
+		{ beside("d", build.members "abc"), remove },
+		{ beside("d", build.members("abc", { c = { learner = true } }), true), { action = "promote", member = build.id "c" } },
+		{ build.with(build.facts("a", "a"), { desired = 1 }), { action = "claim" } },
+	} do
+		local f, plan = conclude.facts(case[1]), case[2]
+		f.roll_call.cluster_id = f.founding.cluster_id
+		expect(gate.check(f, plan), false)
+		for _, remembered in ipairs { false, true } do
+			f.unproven = { cluster_id = build.CLUSTER, peer_url = build.url "b", remembered = remembered }
+			expect(gate.check(f, plan), "foreign-cluster")
+			expect(gate.check(f, plan, { ["foreign-cluster"] = true }), false)
+		end
+	end
+end
+
 -- Each of these nodes runs its own etcd, which began with the default peer URL.
 local function packaged(me, running)
 	local f = build.facts(me, "abcd")
@@ -100,6 +127,7 @@ function adoption.search()
 		if not permit and not refusing_rule then found["a safe plan is refused"] = true end
 	end
 	search_neighbours(expect)
+	search_unproven(expect)
 	search_packaged(expect)
 	search_replacements(expect)
 	return found

@@ -83,6 +83,7 @@ describe("the joiner of a trial", function()
 	it("has every documented fact of an empty node beside one healthy cluster", function()
 		local absent = tables.set(table.concat({
 			"inventory_why marker_unknown marker_named pause_unknown partial_list", -- after a failure, or with such a list
+			"unproven unrecognizable", -- if the list does not lead to the cluster
 			"refused_since backups restore previous_cluster restore_command unfinished_restore", -- without a cluster
 			"successor damaged superseded_by order twin quick supervised keeps", -- with data, or in a quick pass
 			"ancestry began forks quorum_at quorum_lost fork", -- with several clusters

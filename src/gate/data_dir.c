@@ -142,7 +142,8 @@ static bool runs_on_data(const struct view *v, struct why *why)
 		    "etcd at %s is already running as member %" PRIx64 " of cluster %" PRIx64
 		    ", so a second one would be a split brain. Either one disk is a copy of the "
 		    "other, or both began with etcd's default peer URL. On the node whose data you "
-		    "do not want, stop etcd and move %s/member away",
+		    "do not want, stop etcd and move %s/member away. On a copy, move the "
+		    "state directory (`state_dir`) away too",
 		    url, v->data.member, v->data.cluster, v->data.path);
 	const struct probe *grown = outgrown(v);
 	if (grown)

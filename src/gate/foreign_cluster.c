@@ -1,7 +1,8 @@
 /* foreign_cluster.c - the rule foreign-cluster: a node takes no place in a neighbour's cluster.
  *
  * A partial list alone is no evidence, because a node may join through one seed node.  Neither is
- * another token alone, because an adopted cluster can have any.
+ * another token alone, because an adopted cluster can have any.  A secondary or a remembered
+ * address alone is no evidence that a cluster is this node's; see lua/facts/affiliation.lua.
  * SPDX-License-Identifier: MIT
  */
 #include "gate/rules.h"
@@ -46,14 +47,44 @@ static bool replaces_itself(const struct view *v)
 	return seen_among(v->own_clusters, v->nown, v->u);
 }
 
+static bool refuse_secondary(const struct view *v, struct why *why)
+{
+	rule_no(why,
+	    "cluster %" PRIx64 " responds only at secondary addresses, such as %s, and may be "
+	    "this node's or a neighbour's, so this node neither joins it nor bootstraps",
+	    v->unproven.cluster, v->unproven.url);
+	rule_advise(why, "To decide, set the policy key `etcd.address` to the CIDR of the network "
+			 "that this node's cluster uses");
+	return false;
+}
+
+static bool refuse_remembered(const struct view *v, struct why *why)
+{
+	rule_no(why, "only this node's state directory leads to cluster %" PRIx64 ", at %s, ",
+	    v->unproven.cluster, v->unproven.url);
+	if (!v->inventory.given) {
+		rule_append(why, "and there is no instance list: %s", v->inventory.why);
+		return false;
+	}
+	rule_append(why, "and discovery finds none of its running members");
+	rule_advise(why,
+	    "If this node is a copy, or is meant for another cluster, stop the service, "
+	    "and move both `member` and the state directory (`state_dir`) away. "
+	    "Otherwise make the policy key `discover` list a running member, or pass "
+	    "`--override foreign-cluster`");
+	return false;
+}
+
 bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why *why)
 {
-	if (!v->token.own)
+	if (v->unproven.cluster && !(p->action == NEW && seen_resumes(v)))
+		return v->unproven.remembered ? refuse_remembered(v, why)
+					      : refuse_secondary(v, why);
+	if (p->action != ADD || !v->token.own)
 		return true;
 	bool differs = v->token.recorded && strcmp(v->token.own, v->token.recorded) != 0;
 	const struct member *m = differs || v->token.unknown ? unlisted_voter(v) : NULL;
 
-	(void)p;
 	if (!m || replaces_itself(v))
 		return true;
 	if (!differs)

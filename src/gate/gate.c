@@ -71,7 +71,7 @@ static const struct rule {
 	{ "version", ADD | REMOVE | PROMOTE | START | REPAIR, true, rule_version },
 	{ "one-at-a-time", CHANGES, true, rule_one_at_a_time },
 	{ "rivals", CHANGES | CLAIM | NEW | REPAIR, false, rule_rivals },
-	{ "foreign-cluster", ADD, true, rule_foreign_cluster },
+	{ "foreign-cluster", CHANGES | CLAIM | NEW, true, rule_foreign_cluster },
 	{ "incomplete-list", CLAIM | NEW | REMOVE, true, rule_incomplete_list },
 	{ "desired-size", CLAIM | NEW, true, rule_desired_size },
 	{ "leaving", CLAIM | NEW, true, rule_leaving },
@@ -370,7 +370,8 @@ static int gate_foreign_cluster(lua_State *L)
 	const struct view v = view_read(L);
 	struct why why = { 0 };
 
-	lua_pushstring(L, rule_foreign_cluster(&v, NULL, &why) ? NULL : why.text);
+	lua_pushstring(
+	    L, rule_foreign_cluster(&v, &(struct plan){ .action = ADD }, &why) ? NULL : why.text);
 	if (!why.fault)
 		return 1;
 	lua_pushlstring(L, why.text, why.fault);

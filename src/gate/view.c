@@ -509,6 +509,22 @@ static void read_succession(struct reader *r, struct view *v)
 	lua_pop(r->L, 1);
 }
 
+static void read_foreign(struct reader *r, struct view *v)
+{
+	if (field_enter(r, "partial_list")) {
+		v->token.own = field_text(r, "own");
+		v->token.recorded = field_text(r, "recorded");
+		v->token.unknown = field_text(r, "unknown");
+		lua_pop(r->L, 1);
+	}
+	if (field_enter(r, "unproven")) {
+		v->unproven.cluster = field_id(r, "cluster_id");
+		v->unproven.url = field_string(r, "peer_url");
+		v->unproven.remembered = field_flag(r, "remembered");
+		lua_pop(r->L, 1);
+	}
+}
+
 /* Pushes the anchor, then the table at index 1. */
 static struct reader begin(lua_State *L, bool lenient)
 {
@@ -544,12 +560,7 @@ struct view view_read(lua_State *L)
 		v.marker.list = founders(&r, "list");
 		lua_pop(L, 1);
 	}
-	if (field_enter(&r, "partial_list")) {
-		v.token.own = field_text(&r, "own");
-		v.token.recorded = field_text(&r, "recorded");
-		v.token.unknown = field_text(&r, "unknown");
-		lua_pop(L, 1);
-	}
+	read_foreign(&r, &v);
 	v.marker.configured = field_flag(&r, "marker_configured");
 	v.marker.unknown = field_text(&r, "marker_unknown");
 	read_roll_call(&r, &v);

@@ -248,6 +248,11 @@ struct view {
 		const char *recorded; /* by the coordinator of the cluster with quorum */
 		const char *unknown;  /* why that could not be read */
 	} token;
+	struct {                  /* a cluster to which nothing but an address leads */
+		uint64_t cluster; /* or 0 */
+		const char *url;
+		bool remembered; /* otherwise it is an instance's secondary address */
+	} unproven;
 	const char *restore_command;  /* for messages, or NULL */
 	bool rebootstrap;             /* an empty cluster may replace a previous one */
 	uint64_t configured;          /* the member for which hidden data was last started */

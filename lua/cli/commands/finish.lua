@@ -102,6 +102,7 @@ return function(policy, options)
 	if clusters.two_with_quorum(turn.facts) then log.warn(plans.split_brain(turn.facts).reason) end
 	conclude.own_cluster(turn.facts)
 	local f = await_gateway(run, turn.facts)
+	if f.unrecognizable then log.warn(("%s; %s"):format(f.unrecognizable.detail, f.unrecognizable.advice)) end
 	drill.share(run, f)
 	if policy.backup then settle_name(run, f) end
 	f = update_peer_url(run, f)

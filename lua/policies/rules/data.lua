@@ -210,8 +210,8 @@ function data.intact(f)
 		end
 	end
 	if f.twin then -- as soon as the network healed, both would vote as one member
-		local advice = ("if this disk is a copy, move %s/member away; otherwise start another member, or repair the network")
-			:format(dir.path)
+		local advice = ("if this disk is a copy, move %s/member away, and the state directory (`state_dir`) too; "
+			.. "otherwise start another member, or repair the network"):format(dir.path)
 		return plan.wait(("member %s may still be running at %s, and no member responds to show that it has stopped")
 			:format(plan.hex(dir.member_id), f.twin), { advice = advice })
 	end

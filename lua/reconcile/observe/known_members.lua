@@ -43,6 +43,19 @@ function known_members.update(run, f)
 	if own and clusters.proves_quorum(own) then remember(run, own) end
 end
 
+---Returns the remembered members, or nil if they are not of this cluster.
+---@param run Run
+---@param cluster_id Id?  by default, of any cluster
+---@return Advertised[]?, Id? cluster_id
+function known_members.recall(run, cluster_id)
+	local known, members = run.state:recall "members", {}
+	if not known or (cluster_id or known.cluster_id) ~= known.cluster_id then return nil end
+	for i, member in ipairs(known.addresses) do
+		members[i] = { name = member.name, peer_urls = { member.peer_url }, client_urls = { member.client_url } }
+	end
+	return members, known.cluster_id
+end
+
 ---Returns the peer URLs of the members that the local database lists; none while etcd is using it.
 ---@param run Run
 ---@param f Facts

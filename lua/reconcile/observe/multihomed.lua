@@ -1,5 +1,5 @@
 -- Finds out which address the member of an instance uses, if the instance has several. The evidence is the member
--- lists of running etcds, or else this node's data, the marker, or the backup that is being restored.
+-- lists of running etcds, or else this node's data, the marker, the roll call, or the backup that is being restored.
 --
 -- A node without data ignores its own past unless a cluster responds, because the nodes of a bootstrap must all
 -- arrive at the same addresses.
@@ -9,19 +9,23 @@ local clusters = require "facts.clusters"
 local hostnames = require "reconcile.observe.hostnames"
 local identity = require "facts.identity"
 local lazy = require "util.lazy"
+local bootstrap_addresses = lazy "reconcile.observe.bootstrap_addresses"
 local database = lazy "etcd.storage.database"
+local known_members = lazy "reconcile.observe.known_members"
 local log = require "core.log"
 local member_addresses = lazy "facts.member_addresses"
 local net = require "core.net"
 local private = require "util.private"
 local probing = require "standing.probing"
+local secondary = lazy "reconcile.observe.secondary"
 local tables = require "util.tables"
 
 local multihomed = {}
 
 -- By state directory, which outlasts a supervisor's runs. `listed` has the members in the last pass's responses,
--- `marked` and `restored` those of the marker and the backup, and `own` this node's, even once it is removed.
-local state_of = private(function() return { listed = {}, restored = {}, own = {} } end)
+-- `marked`, `initial` and `restored` those of the marker, the roll call and the backup, and `own` this node's, even
+-- once it is removed. `rejected` and `undecided` are the last results of secondary.reject.
+local state_of = private(function() return { listed = {}, restored = {}, own = {}, rejected = {} } end)
 
 ---Returns whether any instance has other addresses.
 ---@param inventory Inventory?
@@ -35,20 +39,19 @@ local function stored_members(run, data)
 	return members[1] and members or data.founders or {}
 end
 
-local function remembered_members(run, data)
-	local known, members = run.state:recall "members", {}
-	if not known or (data.cluster_id or known.cluster_id) ~= known.cluster_id then return nil end
-	for i, member in ipairs(known.addresses) do
-		members[i] = { name = member.name, peer_urls = { member.peer_url }, client_urls = { member.client_url } }
-	end
-	return members
+---@return Past
+local function past_of(run, data)
+	local members, cluster_id = known_members.recall(run, data.cluster_id)
+	if data.claim and data.claim.list then members, cluster_id = data.claim.list, data.claim.cluster_id end
+	return { cluster_id = cluster_id or data.cluster_id, members = members or stored_members(run, data),
+		restored = state_of(run.state).restored }
 end
 
-local function known_members(run, data)
+local function current_members(run, data)
 	local state = state_of(run.state)
 	if state.listed[1] or data.unused then return state.listed end
-	if data.state == "empty" then return state.restored end
-	return remembered_members(run, data) or state.marked or stored_members(run, data)
+	if data.state == "empty" then return state.initial or state.restored end
+	return known_members.recall(run, data.cluster_id) or state.marked or stored_members(run, data)
 end
 
 -- An empty node does not take a deleted instance's member for its own: it may only hold that one's floating address.
@@ -57,7 +60,7 @@ local function own_members(run, data, inventory, variants)
 	if data.member_id then
 		return { clusters.find(state.listed, data.member_id) or clusters.find(stored_members(run, data), data.member_id) }
 	end
-	local members, by_name = member_addresses.members_of(variants, inventory, known_members(run, data))
+	local members, by_name = member_addresses.members_of(variants, inventory, current_members(run, data))
 	if by_name or not state.listed[1] then state.own = by_name and members or {} end
 	return state.own[1] and state.own
 		or tables.filter(members, function(member) return data.state ~= "empty" or (member.name or "") == "" end)
@@ -130,16 +133,17 @@ function multihomed.apply(run, inventory, data)
 	if not inventory or not multihomed.any(inventory) then return false end
 	local mine = clusters.myself(inventory)
 	local variants = mine and identity.variants(run.policy, inventory, mine) or {}
-	local changed = member_addresses.retain(run.policy, inventory, known_members(run, data),
+	local changed = member_addresses.retain(run.policy, inventory, current_members(run, data),
 		variants[1] and own_hosts(run, data, inventory, variants), resolve_names(run, inventory))
 	report(run, inventory, variants[1])
 	return changed
 end
 
 -- Returns whether an instance responds at its present address, or a cluster with quorum says where its member is.
+-- A roll call response counts only after the claim, so that every node of a bootstrap has seen the same clusters.
 local function is_located(f, instance)
 	local probe = f.probes[instance.id]
-	if probe and (clusters.is_etcd(probe) or probe.verdict == "waiting") then return true end
+	if probe and (clusters.is_etcd(probe) or probe.verdict == "waiting" and f.data_dir.claim) then return true end
 	return tables.any(f.probes, function(other)
 		return other.verdict == "quorum" and tables.find(other.members, "name", instance.etcd_name)
 	end)
@@ -148,7 +152,7 @@ end
 ---(waits) Learns the members' addresses from this pass's probes, and from the other addresses of the instances that did
 ---not respond. Without those, a new node would overlook a cluster that runs entirely on a second network.
 ---@param run Run
----@param f {inventory: Inventory?, probes: table<string, Probe>, data_dir: DataDir, marker: Marker?}
+---@param f table  the facts so far; at least `inventory`, `probes` and `data_dir`
 ---@return boolean changed  the instances must be probed again
 function multihomed.search(run, f)
 	if not multihomed.any(f.inventory) then return false end
@@ -160,14 +164,29 @@ function multihomed.search(run, f)
 			if not probed and not tables.contains(urls, variant.peer_url) then table.insert(urls, variant.peer_url) end
 		end
 	end
-	for _, probes in ipairs { f.probes, probing.at(run, f, urls) } do
-		for _, probe in pairs(probes) do
-			for _, member in ipairs(probe.members or {}) do table.insert(listed, member) end
-		end
+	local state, probes = state_of(run.state), {}
+	for _, part in ipairs { f.probes, probing.at(run, f, urls) } do
+		for _, probe in pairs(part) do probes[probe.peer_url] = tables.copy(probe) end
 	end
-	local state = state_of(run.state)
+	state.rejected, state.undecided = secondary.reject(run, f, probes, function() return past_of(run, f.data_dir) end)
+	for _, probe in pairs(probes) do
+		local members = not state.rejected[probe.cluster_id] and probe.members or {}
+		table.move(members, 1, #members, #listed + 1, listed)
+	end
+	state.initial = f.founding and not listed[1] and bootstrap_addresses.find(run, f, probes) or nil
 	state.listed, state.marked = listed, f.marker and f.marker.list or state.marked
 	return multihomed.apply(run, f.inventory, f.data_dir)
+end
+
+---Returns the cluster at secondary addresses that keeps this node from joining or bootstrapping.
+---@param run Run
+---@param f Facts
+---@return Unproven?
+function multihomed.unproven(run, f)
+	if not multihomed.any(f.inventory) then return nil end
+	local state = state_of(run.state)
+	if f.cluster then return state.rejected[f.cluster.id] end
+	return state.undecided
 end
 
 ---(waits) Learns the members' addresses from the backup that an automatic restore has selected.

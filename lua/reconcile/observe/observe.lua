@@ -7,6 +7,7 @@ local etcd_version = require "etcd.version"
 local calling = require "reconcile.observe.rollcall"
 local certificates = require "etcd.certificates"
 local later = require "util.lazy"
+local affiliation = later "facts.affiliation"
 local comparison = later "reconcile.observe.comparison"
 local conclude = later "facts.conclude"
 local datadir = require "etcd.storage.datadir"
@@ -35,6 +36,7 @@ local removal = later "reconcile.observe.removal"
 local renewal = later "tls.renewal"
 local restart = later "reconcile.observe.restart"
 local rollcall = require "facts.rollcall"
+local secondary = later "reconcile.observe.secondary"
 local standby = require "util.standby"
 local standing = require "standing.standing"
 local states = require "etcd.storage.state"
@@ -303,12 +305,27 @@ local function observe_backups(run, f)
 	calling.call(run, f, probing.connection(run))
 end
 
+-- Returns the cluster to which only a secondary or a remembered address leads.
+local function unproven(run, f)
+	local found, cluster = multihomed.unproven(run, f), f.cluster
+	if found or not cluster then return found end
+	local members = known_members.recall(run, cluster.id) or (f.data_dir.claim or {}).list or {}
+	if affiliation.is_listed(f, members, run.state:recall "me") then return nil end
+	return { cluster_id = cluster.id, peer_url = f.probes[cluster.witnesses[1]].peer_url,
+		quorum = true, remembered = true }
+end
+
 -- (waits) The requests after the conclusion go to the cluster that it found, or to the store if there is none.
 local function full_pass(run, f, asking)
 	gather(run, f, asking)
 	conclude.facts(f)
 	local empty = has_no_data(f.data_dir)
-	if empty and f.cluster and not f.me.running and not standby.is(run.policy) then partial_list.observe(run, f) end
+	if empty and not f.me.running and not standby.is(run.policy) then
+		f.unproven = not run.overrides["foreign-cluster"] and unproven(run, f) or nil
+		if f.cluster then partial_list.observe(run, f) end
+	elseif run.thorough and f.me.running and f.cluster and multihomed.any(f.inventory) then
+		f.unrecognizable = secondary.forecast(run, f)
+	end
 	record(run, f)
 	f.clock = task.now()
 	if empty then observe_backups(run, f) end -- last, because a cluster that was just recorded counts as a previous one

@@ -5,6 +5,7 @@ local etcd = require "core.etcd"
 local gate = require "core.gate"
 local lazy = require "util.lazy"
 local tables = require "util.tables"
+local tokens = require "etcd.tokens"
 local gateway = lazy "etcd.gateway"
 local token_record = lazy "etcd.token_record"
 
@@ -15,13 +16,12 @@ local partial_list = {}
 ---@field own string?  the digest of this node's `etcd.token`; nil if that is the default, and the record has another
 ---@field recorded string?  the digest that the cluster's coordinator has recorded
 ---@field unknown string?  why that could not be read in this pass
----@field foreign string?  the refusal of the safety gate, if the digests show that the cluster is a neighbour's
+---@field foreign string?  the refusal of the safety gate, if the cluster is a neighbour's or only remembered
 ---@field fault string?  the first part of that refusal
 ---@field advice string?  the rest
 ---@field doubt {detail: string, advice: string}?  nothing shows whether the cluster is this node's or a neighbour's
 
-local DEFAULT_TOKEN = "etcd-cluster" -- a node that joins through a seed has never needed a token
-local NO_RESPONSE = { timeout = true, unreachable = true, refused = true }
+local DEFAULT_TOKEN = tokens.DEFAULT -- a node that joins through a seed has never needed a token
 
 local function has_taken_part(f)
 	local id = f.cluster.id
@@ -48,11 +48,12 @@ function partial_list.observe(run, f)
 	local unlisted = clusters.unlisted_voters(f)
 	if not unlisted[1] then return end
 	local recorded, message, code, status = token_record.read(gateway.via(run, f.cluster), run.policy.keep, f.cluster.id)
-	local transient = NO_RESPONSE[code] or status == 503 or status == 504
+	local transient = token_record.is_transient(code, status)
 	local own = token_record.digest(f.me)
 	f.partial_list = { unlisted = unlisted, own = (f.me.token ~= DEFAULT_TOKEN or own == recorded) and own or nil,
 		recorded = recorded or nil, unknown = transient and message or nil }
-	if recorded and not run.overrides["foreign-cluster"] then
+	local decided = f.unproven and f.inventory or not f.unproven and recorded
+	if decided and not run.overrides["foreign-cluster"] then
 		f.partial_list.foreign, f.partial_list.fault, f.partial_list.advice = gate.foreign_cluster(f)
 	end
 	local ours = own == recorded and f.me.token ~= DEFAULT_TOKEN or run.overrides["foreign-cluster"] or has_taken_part(f)

@@ -2,9 +2,11 @@
 -- SPDX-License-Identifier: MIT
 local advice = require "report.advice"
 local clusters = require "facts.clusters"
+local gate = require "core.gate"
 local health = require "report.health"
 local plan = require "sdk.plan"
 local tables = require "util.tables"
+local tokens = require "etcd.tokens"
 
 local discovery = {}
 
@@ -29,10 +31,15 @@ function discovery.detect(s, add)
 	local partial = f.partial_list or {}
 	if partial.foreign then
 		add("foreign-cluster", partial.fault or assert(partial.foreign), partial.advice)
+	elseif f.unproven and not f.clusters[1] then
+		add("address-ambiguous/waiting", select(2, gate.foreign_cluster(f)))
 	elseif partial.doubt then
 		add("member-unlisted", partial.doubt.detail, partial.doubt.advice).expected = f.inventory.lag > 0
 	elseif health.is_own_quorum(f) then
 		of_list(f, add)
+	end
+	if f.unrecognizable then -- the coordinator may be about to record the token
+		add("address-ambiguous", f.unrecognizable.detail, f.unrecognizable.advice).expected = f.me.token ~= tokens.DEFAULT
 	end
 	if not f.inventory and not (s.supervisor or {}).own then -- a supervisor's job reports it once it persists
 		add("discovery-failed", "discovery failed: " .. (f.inventory_why or "no instance list"),

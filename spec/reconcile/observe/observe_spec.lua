@@ -80,7 +80,7 @@ describe("reconcile.observe.observe", function()
 		["reconcile.observe.hostnames"] = { new = function() return {} end, lead_home = function() end, resolve = function() return {} end, of = function() return {} end,
 			mine = function() return { "127.0.7.1" } end, stop = function() note "stop resolving" end, reachable = function() return true end },
 		["reconcile.observe.known_members"] = { search = function() return false end, update = function() end,
-			standalone = function() end },
+			standalone = function() end, recall = function() end },
 		["reconcile.observe.removal"] = { verify = function() end },
 		["standing.probing"] = { connection = function() return {} end },
 		["reconcile.observe.probes"] = {

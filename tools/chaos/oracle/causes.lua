@@ -21,6 +21,7 @@ end
 
 ---@type table<string, fun(truth: Truth, me: NodeTruth, problem: Problem): any>
 local PRESENT = {
+	["address-ambiguous"] = function() return false end, -- no scenario lists secondary addresses
 	["address-not-local"] = function(_, me) return me.faults.mistake end,
 	["alarm"] = on_some_node(function(node) return node.unhealthy or node.faults.alarm end),
 	["cannot-restart"] = function(_, me) return me.faults.damaged end,
