@@ -261,7 +261,7 @@
 ---@field restore RestoreFacts?  with backup.restore = "auto", if the store has a backup and no cluster has quorum
 ---@field restore_command string?  set with previous_cluster: the command that restores a backup
 ---@field unproven Unproven?  only without data
----@field unrecognizable {detail: string, advice: string}?  a replacement for this running member would not join
+---@field unrecognizable {detail: string, advice: string, passing: boolean}?  a replacement for this running member would not join
 ---@field partial_list PartialList?  only without data, if the instance list lacks a running voter of `cluster`
 ---@field rebootstrap boolean?  the policy or --override disables the rule previous-cluster
 ---@field desired integer?     the policy's size, else the inventory's

@@ -42,12 +42,13 @@ end
 
 ---@param policy Policy
 ---@param options cli.Options
----@param mode {await_election: boolean?, policy_error: string?}  the first probes again during a possible election
+---@param mode {await_election: boolean?, policy_error: string?, client: boolean?}  the first probes again during a
+---possible election; for the last, see Purpose
 ---@return Run, SurveyFacts, table[] registrations, integer status
 return function(policy, options, mode)
 	local unreadable = not options.replayed and permissions.unreadable_credentials(policy.etcd) or nil
 	local run = runs.command(policy, options,
-		{ extension = auto_restore, reports_tls = unreadable ~= nil, reports_expiry = true })
+		{ extension = auto_restore, reports_tls = unreadable ~= nil, reports_expiry = true, client = mode.client })
 	local f = mode.await_election and observe.after_election(run) or observe.look(run)
 	---@cast f SurveyFacts
 	f.policy_error = mode.policy_error

@@ -18,6 +18,7 @@ local MAX_NAMES = 10 -- of which every subset is tried as the list of initial me
 ---@field cluster_id Id
 ---@field peer_url string  at which it responds
 ---@field quorum boolean
+---@field followed boolean?  hidden data may be one of its members, so etcd is started there, without peers
 ---@field remembered boolean?  that address is from the state directory; otherwise it is an instance's secondary one
 
 ---@class Evidence  About a cluster that responds only at secondary addresses.
@@ -30,6 +31,7 @@ local MAX_NAMES = 10 -- of which every subset is tried as the list of initial me
 ---@field has_token boolean?  the policy sets etcd.token
 ---@field founded fun(): boolean  whether that token gives the ID of a member
 ---@field record fun(): "same"|"other"|"none"|"unknown"  its recorded token; called only if that matters
+---@field backups fun(): "same"|"other"|"none"  whether the newest backup has its URLs, or others of listed instances
 
 ---Returns whose a cluster at secondary addresses is, and for a neighbour's, why.
 ---@param e Evidence
@@ -38,12 +40,17 @@ function affiliation.weigh(e)
 	if e.named then return "own" end
 	if e.other_marker then return "neighbour", "the marker names another cluster" end
 	if e.displaced then return "neighbour", "this node's cluster uses other addresses" end
-	if e.has_token and e.founded() then return "own" end
+	-- A cluster's own members would use the policy's data directory. A copied policy has the same token and store.
+	local own = e.cohabits and not e.in_place and "unknown" or "own"
+	if e.has_token and e.founded() then return own end
 	local record = e.record()
-	if record == "other" then return "neighbour", "it has another `etcd.token`" end
+	-- A node may join without a token.
+	if record == "other" and (e.has_token or e.cohabits) then return "neighbour", "it has another `etcd.token`" end
 	if record == "unknown" then return "unknown" end
-	if e.in_place or e.on_primary or e.has_token and record == "same" then return "own" end
-	-- An adopted cluster can have any token, but its members would use the policy's data directory.
+	if e.in_place or record ~= "other" and e.on_primary or e.has_token and record == "same" then return own end
+	local backups = e.backups()
+	if backups == "same" then return own end
+	if backups == "other" then return "neighbour", "the backups are of a cluster at other addresses" end
 	if e.has_token and e.cohabits then return "neighbour", "it runs beside a node with an empty `etcd.data_dir`" end
 	return "unknown"
 end
@@ -114,7 +121,9 @@ function affiliation.is_listed(f, remembered, last)
 	end
 	if not others[1] then return is_unmoved() end
 	return tables.any(others, function(instance)
-		return (f.probes[instance.id] or {}).cluster_id == f.cluster.id or tables.any(f.cluster.members, function(member)
+		local probe = f.probes[instance.id] or {} -- a copy that has started has the same cluster ID, but no quorum
+		local serves = probe.cluster_id == f.cluster.id and (probe.verdict ~= "no-quorum" or is_unmoved())
+		return serves or tables.any(f.cluster.members, function(member)
 			return is_on(f, instance, member)
 				and (member.name == instance.etcd_name or not clusters.silent(member, f.probes) or is_unmoved())
 		end)

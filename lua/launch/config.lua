@@ -118,7 +118,7 @@ end
 -- Only etcd can tell whether hidden data is a member's. It ignores the initial cluster if it has a WAL, and otherwise
 -- exits if no peer is listed there.
 local function members_to_list(allowed, facts, members, my_id)
-	if facts.data_dir.state ~= "hidden" or facts.me.running then return members end
+	if facts.data_dir.state ~= "hidden" or facts.me.running and not facts.unproven then return members end
 	-- Without quorum, `members` may come from another peer than the gate's, and be too old to list this node.
 	local own = clusters.find(members, my_id) or { id = my_id, name = "", started = true, peer_urls = facts.me.peer_urls }
 	return (allowed.without_peers or own.started and own.name ~= facts.me.name) and { own } or members

@@ -1,6 +1,7 @@
 -- handover.lua - the end of a run: writes the outputs, remembers what the next start may need, and starts etcd.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
+local gate = require "core.gate"
 local log = require "core.log"
 local later = require "util.lazy"
 local config = later "launch.config"
@@ -280,6 +281,10 @@ function handover.write(run, turn)
 	local ok, texts = output.write(told(run.policy, made), run.policy.output, how)
 	if not ok then return nil, texts .. (withheld or "") end
 	if plan.action == "standby" or run.policy.last_good then return made end
+	if f.unproven and f.data_dir.state == "hidden" then -- remembering this start would make it evidence
+		log.warn("etcd gets no peers, so it starts only if it has its data: " .. gate.foreign_cluster(f))
+		return made
+	end
 	if not run.supervisor then generated_job.report_unguarded(run, made, texts) end
 	if not f.me.running then locator.record(run, f.me.peer_urls[1], made.member_id) end
 	if plan.action == "new" and made.cluster_id then -- an earlier cluster may have had the same ID

@@ -124,6 +124,7 @@ end
 
 ---@class Purpose  How a command differs from one that only reads.
 ---@field records boolean?  it may record that its cluster was replaced, although it holds no lock
+---@field client boolean?  it neither joins nor evicts, and may run where the data directory is not visible
 ---@field reissues boolean?  it may replace an order, so the facts show none
 ---@field reports_tls boolean?  it reports unusable TLS files itself
 ---@field reports_expiry boolean?  it reports the expiry of certificates itself
@@ -141,7 +142,7 @@ function runs.command(policy, options, purpose)
 	local run = from_options(policy, options, state, purpose.propose)
 	run.issues, run.thorough, run.reports_tls = not state.readonly, not purpose.quick, purpose.reports_tls
 	run.extension, run.records, run.reissues = purpose.extension, purpose.records, purpose.reissues
-	run.reports_expiry = purpose.reports_expiry
+	run.reports_expiry, run.client = purpose.reports_expiry, purpose.client
 	return run, runs.warn(run)
 end
 

@@ -107,7 +107,7 @@ causes.TABLE = {
 		explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE),
 	},
 	["foreign-cluster"] = {
-		meaning = "The cluster that responds has another `etcd.token`, or only the state directory leads to it.",
+		meaning = "The cluster that responds has another `etcd.token`, or is known only from the state directory.",
 		runbook = "guides/cluster-identity.md#a-neighbours-cluster", severity = "critical", logged = false,
 		explains = WRONG_CLUSTER,
 	},

@@ -29,6 +29,7 @@ describe("affiliation.is_listed", function()
 		["rejects a copy whose discovery fails"] = { at = "z", is = false },
 		["rejects a copy whose peer has a stopped member's address"] = { at = "z", lists = "d", renamed = true, is = false },
 		["rejects a node that now lists another cluster's instances"] = { at = "c", lists = "xy", is = false },
+		["rejects a copy whose peer has started"] = { at = "z", lists = "xy", started = true, is = false },
 		["accepts a node that lists only itself"] = { at = "c", lists = "", is = true },
 		["accepts that node after the removal of its member"] = { at = "c", lists = "", members = "ab", is = true },
 		["accepts an unmoved node whose discovery fails"] = { at = "c", is = true },
@@ -40,6 +41,7 @@ describe("affiliation.is_listed", function()
 			if case.renamed then f.inventory.instances[1].etcd_name = "other" end
 			f.me.name, f.inventory = "c", case.lists and f.inventory
 			for _, probe in pairs(build.voters("ab", case.members or "abcd")) do f.probes[probe.peer_url] = probe end
+			f.probes["i-x"] = case.started and build.etcd("x", "no-quorum", build.members "abcd")
 			assert.equal(case.is, affiliation.is_listed(conclude.facts(f), build.members(case.members or "abcd"), f.me))
 		end)
 	end

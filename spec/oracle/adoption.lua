@@ -76,6 +76,13 @@ local function search_unproven(expect)
 			expect(gate.check(f, plan, { ["foreign-cluster"] = true }), false)
 		end
 	end
+	for _, unproven in ipairs { false, true } do -- hidden data starts, but an empty disk must not get the peers
+		local f = beside("c", build.members "abc")
+		f.data_dir.state, f.unproven = "hidden", unproven and { cluster_id = build.CLUSTER, peer_url = build.url "b" } or nil
+		local permit = gate.check(conclude.facts(f), { action = "start" })
+		expect(permit, false)
+		expect(permit and not permit:take "start".without_peers, unproven and "foreign-cluster")
+	end
 end
 
 -- Each of these nodes runs its own etcd, which began with the default peer URL.

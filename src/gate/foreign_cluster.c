@@ -53,20 +53,22 @@ static bool refuse_secondary(const struct view *v, struct why *why)
 	    "cluster %" PRIx64 " responds only at secondary addresses, such as %s, and may be "
 	    "this node's or a neighbour's, so this node neither joins it nor bootstraps",
 	    v->unproven.cluster, v->unproven.url);
-	rule_advise(why, "To decide, set the policy key `etcd.address` to the CIDR of the network "
+	if (v->marker.unknown)
+		rule_append(why, ". The marker might tell: %s", v->marker.unknown);
+	rule_advise(why, "Set the policy key `etcd.address` to the CIDR of the network "
 			 "that this node's cluster uses");
 	return false;
 }
 
 static bool refuse_remembered(const struct view *v, struct why *why)
 {
-	rule_no(why, "only this node's state directory leads to cluster %" PRIx64 ", at %s, ",
+	rule_no(why, "cluster %" PRIx64 " responds at %s, but may not be this node's, because ",
 	    v->unproven.cluster, v->unproven.url);
 	if (!v->inventory.given) {
-		rule_append(why, "and there is no instance list: %s", v->inventory.why);
+		rule_append(why, "there is no instance list: %s", v->inventory.why);
 		return false;
 	}
-	rule_append(why, "and discovery finds none of its running members");
+	rule_append(why, "discovery finds none of its working members");
 	rule_advise(why,
 	    "If this node is a copy, or is meant for another cluster, stop the service, "
 	    "and move both `member` and the state directory (`state_dir`) away. "

@@ -258,7 +258,8 @@ static void push_allowed(lua_State *L, const struct view *v, const struct plan *
 	} else if (p->action == START) {
 		const struct member *m = rule_slot(v, &cluster);
 		member = m ? m->id : 0;
-		if (m && rule_withholds_peers(v, m))
+		bool unproven = v->data.state == DATA_HIDDEN && v->unproven.cluster;
+		if (unproven || (m && rule_withholds_peers(v, m)))
 			put_boolean(L, "without_peers", true);
 		cluster = m || v->data.state != DATA_HIDDEN ? cluster : 0;
 	} else if (p->action == REJOIN) {

@@ -39,7 +39,7 @@ local NEEDS = {
 }
 
 local function take(policy, options, state)
-	local run <close>, f = common.observe(policy, options, state)
+	local run <close>, f = common.observe(policy, options, state, { client = true })
 	if facts.two_with_quorum(f) then conclude.own_cluster(f) end
 	if not f.cluster and facts.two_with_quorum(f) then
 		log.error("cannot take a backup: " .. plan.split_brain(f).reason)

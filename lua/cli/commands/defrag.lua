@@ -58,7 +58,7 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	local run <close> = runs.command(policy, options)
+	local run <close> = runs.command(policy, options, { client = true })
 	local state = { done = {} }
 	while true do
 		local status, reason = step(run, state)

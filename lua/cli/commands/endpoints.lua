@@ -84,7 +84,7 @@ end
 -- (waits) Returns the voters' URLs as a set, which is empty if no member responds; nil on split brain. The second
 -- result has the IDs of the instances that run another cluster than this node's.
 local function voter_urls(policy, options)
-	local run <close> = runs.command(policy, options)
+	local run <close> = runs.command(policy, options, { client = true })
 	local f, urls = observe.look(run), {}
 	if clusters.two_with_quorum(f) then return nil end
 	local own, foreign = clusters.own(f), {}
@@ -107,7 +107,7 @@ local function discover_urls(policy, options)
 		return nil, exit.SPLIT_BRAIN
 	end
 	if listed and not next(urls) and multihomed.any(listed) then
-		local run <close> = runs.command(policy, options)
+		local run <close> = runs.command(policy, options, { client = true })
 		multihomed.search(run, { inventory = listed, probes = {}, data_dir = observe.disk(run) })
 	end
 	for _, instance in ipairs(not next(urls) and listed and listed.instances or {}) do

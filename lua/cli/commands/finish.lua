@@ -95,7 +95,7 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	local run <close> = runs.command(policy, options, { records = true, propose = finish.decide })
+	local run <close> = runs.command(policy, options, { records = true, client = true, propose = finish.decide })
 	local turn, why, code = reconcile.settle(run)
 	if not turn then return exit.failed(why, code) end
 	if not turn.final or turn.plan.action ~= "start" then return exit.give_up(run, turn) end

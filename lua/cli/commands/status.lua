@@ -1,6 +1,7 @@
 -- status.lua - the `status` command: prints members, instances and registrations.
 -- SPDX-License-Identifier: MIT
 local causes = require "report.causes"
+local fs = require "core.fs"
 local json = require "core.json"
 local overview = require "report.status"
 local problems = require "report.problems"
@@ -13,7 +14,8 @@ local terminal = require "util.terminal"
 ---@param policy_error string?  why `policy` is only that of the last good launch
 ---@return integer status
 return function(policy, options, policy_error)
-	local _, f, registered, status = survey(policy, options, { policy_error = policy_error })
+	local client = not fs.stat(policy.state_dir) -- on a node, it shows what `run` sees
+	local _, f, registered, status = survey(policy, options, { policy_error = policy_error, client = client })
 	local found = problems.of { facts = f, host = f.host, supervisor = f.supervisor }
 	if f.supervisor and f.supervisor.quiet then -- only the supervisor knows how long a problem has lasted
 		found = tables.filter(found, function(problem)

@@ -170,7 +170,8 @@ function multihomed.search(run, f)
 	end
 	state.rejected, state.undecided = secondary.reject(run, f, probes, function() return past_of(run, f.data_dir) end)
 	for _, probe in pairs(probes) do
-		local members = not state.rejected[probe.cluster_id] and probe.members or {}
+		local rejected = state.rejected[probe.cluster_id]
+		local members = (not rejected or rejected.followed) and probe.members or {}
 		table.move(members, 1, #members, #listed + 1, listed)
 	end
 	state.initial = f.founding and not listed[1] and bootstrap_addresses.find(run, f, probes) or nil

@@ -141,7 +141,7 @@ local function record(run, f)
 	f.refused_since = rollcall.refused_since(state_of(run), f, task.now())
 	update_journal(run, f)
 	tell_oddities(run, f)
-	if f.me.running then known_members.update(run, f) end
+	if f.me.running and not multihomed.unproven(run, f) then known_members.update(run, f) end
 	if f.cluster and f.data_dir.state == "empty" then calling.prepare(run, f, true) end
 	if f.cluster and f.data_dir.state == "empty" and run.supervisor then witnesses.note_join(run.state, f.cluster) end
 	machines.look_for(run, alive.missing(f))
@@ -323,8 +323,9 @@ local function full_pass(run, f, asking)
 	if empty and not f.me.running and not standby.is(run.policy) then
 		f.unproven = not run.overrides["foreign-cluster"] and unproven(run, f) or nil
 		if f.cluster then partial_list.observe(run, f) end
-	elseif run.thorough and f.me.running and f.cluster and multihomed.any(f.inventory) then
-		f.unrecognizable = secondary.forecast(run, f)
+	elseif f.me.running and multihomed.any(f.inventory) then
+		f.unproven = empty and not run.launch and multihomed.unproven(run, f) or nil -- that etcd may be a neighbour's
+		f.unrecognizable = run.thorough and f.cluster and secondary.forecast(run, f) or nil
 	end
 	record(run, f)
 	f.clock = task.now()

@@ -6,7 +6,6 @@ local gate = require "core.gate"
 local health = require "report.health"
 local plan = require "sdk.plan"
 local tables = require "util.tables"
-local tokens = require "etcd.tokens"
 
 local discovery = {}
 
@@ -38,8 +37,8 @@ function discovery.detect(s, add)
 	elseif health.is_own_quorum(f) then
 		of_list(f, add)
 	end
-	if f.unrecognizable then -- the coordinator may be about to record the token
-		add("address-ambiguous", f.unrecognizable.detail, f.unrecognizable.advice).expected = f.me.token ~= tokens.DEFAULT
+	if f.unrecognizable then
+		add("address-ambiguous", f.unrecognizable.detail, f.unrecognizable.advice).expected = f.unrecognizable.passing
 	end
 	if not f.inventory and not (s.supervisor or {}).own then -- a supervisor's job reports it once it persists
 		add("discovery-failed", "discovery failed: " .. (f.inventory_why or "no instance list"),

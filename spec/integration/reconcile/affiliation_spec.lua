@@ -4,7 +4,7 @@ local assert = require "luassert"
 local busted = require "busted"
 local world = require "spec.integration.world"
 
-local AMBIGUOUS, COPIED = "set the policy key `etcd.address`", "and the state directory"
+local AMBIGUOUS, COPIED = "the policy key `etcd.address`", "and the state directory"
 
 local function each(names) return names:gmatch "%S+" end
 
@@ -143,6 +143,35 @@ busted.describe("a cluster on the second addresses", function()
 		second_cluster(w, {})
 		assert.not_matches("address-ambiguous", status_of_second(w), 1, true)
 		replace_c(w)
+	end)
+
+	it("is backed up without the data directory, and then takes a replacement", function(w)
+		w.etcd.token = false
+		second_cluster(w, {})
+		w.policy.backup = ("{ to = directory { path = %q } }"):format(w.root .. "/store")
+		w.policy.marker = ("file { path = %q }"):format(w.root .. "/unwritten.json")
+		assert.matches("address-ambiguous", status_of_second(w), 1, true)
+		assert.equal(0, w:beside("a", "backup"):exit())
+		assert.not_matches("address-ambiguous", status_of_second(w), 1, true)
+		replace_c(w)
+	end)
+
+	it("restarts hidden data without evidence, but never gives an empty disk its peers", function(w)
+		w.etcd.token = false
+		local before = second_cluster(w, {})
+		w:kill "c2"
+		local function boot(dir)
+			return w:boot("c", { etcd = { data_dir = "false" }, policy = { state_dir = ("%q"):format(w.root .. "/state"),
+				exec = ("{ %q, '--data-dir=%s' }"):format(world.etcd, dir) } })
+		end
+		w:must_put("a2", "key", "value")
+		for _ = 1, 2 do
+			assert.not_equal(0, boot(w.root .. "/empty"):exit())
+			assert.equal("c=" .. w:peer "c2", w:env "c".ETCD_INITIAL_CLUSTER)
+		end
+		boot(w:machine "c2".data)
+		w:must_get("c2", "key", "value")
+		world.invariant(assert.equal, before, member_ids(w, "a2"))
 	end)
 
 	it("takes a replacement with the recorded token, which needs a login", function(w)

@@ -41,15 +41,17 @@ local function observe(s)
 	local fakes = {
 		["core.log"] = { info = function() end },
 		["standing.succession"] = { observe = function() end },
+		["history.catalog"] = { within = function() return { backups = { { peer_urls = own.members[1].peer_urls } } } end },
 		["standing.probing"] = { at = function() return responses end },
 		["etcd.token_record"] = setmetatable({ read = function()
+			if s.busy then return nil, "timed out", "timeout" end
 			return s.recorded and token_record.digest { token = second_token }
 		end }, { __index = token_record }),
 	}
 	fakes["reconcile.observe.secondary"] = fresh("reconcile.observe.secondary", fakes)
 	local multihomed = fresh("reconcile.observe.multihomed", fakes)
 	local policy = { etcd = { address = "private_v4", token = token, scheme = "http", peer_scheme = "http", tls = {},
-		client_port = 2379, peer_port = 2380 } }
+		client_port = 2379, peer_port = 2380 }, backup = s.backups and {} }
 	local f, instances = build.facts("c", "abc"), {}
 	for i, name in ipairs(NAMES) do
 		instances[i] = { id = name, address = "10.1.0." .. i, other_addresses = { private_v4 = { "10.2.0." .. i } } }
@@ -60,7 +62,7 @@ local function observe(s)
 	f.journal.clusters, f.journal.seen = { s.remembers and own.cluster_id or nil }, second.cluster_id
 	serve(responses, second, s.cohabits and 3 or 2)
 	if s.own_runs then serve(f.probes, own, 1) end
-	local run = { policy = policy, overrides = {}, state = { journal = function() return f.journal end,
+	local run = { policy = policy, overrides = {}, client = s.client, state = { journal = function() return f.journal end,
 		recall = function(_, key) return key == "members" and s.remembers and own or nil end } }
 	multihomed.search(run, f)
 	return f.inventory.instances[3].peer_url, multihomed.unproven(run, f) ~= nil, f.journal.seen ~= nil
@@ -73,10 +75,24 @@ describe("a cluster at secondary addresses", function()
 			local s = { neighbour = maybe(), has_token = maybe(), adopted = maybe(), recorded = maybe(),
 				marker = maybe() and maybe(), remembers = maybe() and maybe(), other_token = maybe() and "other" or tokens.DEFAULT }
 			s.cohabits, s.own_runs = s.neighbour and maybe(), s.neighbour and maybe() and maybe()
-			local decided = s.marker or s.remembers or s.own_runs or s.has_token and (s.recorded or s.cohabits)
-				or s.neighbour and s.recorded and s.other_token == "other" or not s.neighbour and s.has_token and not s.adopted
+			s.backups = maybe() and maybe()
+			local decided = s.backups or s.marker or s.remembers or s.own_runs or s.has_token and (s.recorded or s.cohabits)
+				or s.cohabits and s.recorded and s.other_token == "other" or not s.neighbour and s.has_token and not s.adopted
 			assert.same({ url(decided and not s.neighbour and 2 or 1, 3), not decided, not (decided and s.neighbour) },
 				{ observe(s) }, "seed " .. seed)
 		end
 	end)
+
+	for name, case in pairs {
+		["holds back a node with the same token and an empty data directory beside it"] = { 1, true,
+			{ neighbour = true, has_token = true, other_token = "ours", cohabits = true } },
+		["holds back a node while its recorded token cannot be read"] = { 1, true,
+			{ neighbour = true, has_token = true, other_token = "other", cohabits = true, busy = true } },
+		["is followed by a client that cannot see the data directory"] = { 2, false,
+			{ has_token = true, adopted = true, cohabits = true, client = true } },
+	} do
+		it(name, function()
+			assert.same({ url(case[1], 3), case[2], true }, { observe(case[3]) })
+		end)
+	end
 end)
