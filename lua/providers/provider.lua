@@ -8,6 +8,7 @@ local rest = require "sdk.rest"
 local task = require "task"
 
 local MAX_EMPTY_PAGES = 10 -- in a row end a list, because some APIs always link a next page
+local NO_ITEMS = {}
 
 -- Options -----------------------------------------------------------------------------------------
 
@@ -136,9 +137,23 @@ local function same_entries(a, b, in_array)
 	return true
 end
 
+local function contains(value, part)
+	for _, child in pairs(type(value) == "table" and value or {}) do
+		if contains(child, part) then return true end
+	end
+	return value == part
+end
+
+local function has_list(value)
+	for key, child in pairs(type(value) == "table" and value or {}) do
+		if key == 1 or has_list(child) then return true end
+	end
+	return false
+end
+
 -- Returns the number of empty pages in a row, up to this one. An `items` function may have dropped a page's entries.
-local function count_empty(q, paging, body, items)
-	local differs = type(q.items) == "function" and not same_entries(body, paging.body)
+local function count_empty(paging, body, items)
+	local differs = items ~= NO_ITEMS and not contains(body, items) and not same_entries(body, paging.body)
 	paging.empty, paging.body = #items > 0 and 0 or differs and 1 or paging.empty + 1, body
 	return paging.empty
 end
@@ -151,6 +166,9 @@ local function read(call, q, query, listing)
 		local body, response, code = ask(call, url, q)
 		if not body then return nil, response, code end
 		local items, incomplete, inconclusive = items_of(q, body, call.here, response.headers)
+		local link, why
+		if not q.next then link, why = rest.next_link(url, response.headers) end
+		if type(items) ~= "table" and next_page and link then items = NO_ITEMS end -- an empty list may be null, or left out
 		if not items then
 			local field = type(q.items) == "string" and (" in its JSON field `%s`"):format(q.items) or ""
 			return nil, ("%s: the response has no instance list%s; check the provider option `endpoint` "
@@ -159,11 +177,13 @@ local function read(call, q, query, listing)
 		listing.incomplete, listing.inconclusive = listing.incomplete or incomplete, listing.inconclusive or inconclusive
 		if q.next then return items, next_of(q, body) end
 
-		if not next_page and is_single_entry(call, q, url, items) then return items end
+		if not next_page and is_single_entry(call, q, url, items) then
+			if link or why then listing.unpaged = q end
+			return items
+		end
 		if not next_page then paging = { visited = {}, empty = 0 } end -- rest.pages may start again
-		if count_empty(q, paging, body, items) == MAX_EMPTY_PAGES then return items end
+		if count_empty(paging, body, items) == MAX_EMPTY_PAGES then return items end
 		paging.visited[url] = true
-		local link, why = rest.next_link(url, response.headers)
 		if paging.visited[link] then link, why = nil, "the Link header points to a page that was already read" end
 		if why then mark_truncated(call, q, listing, why .. "; check the provider option `endpoint` and any proxy") end
 		return items, link
@@ -178,6 +198,7 @@ local function read_document(call, q, listing)
 	local link, why = rest.next_link(url, response.headers)
 	local is_list = response.body:find "^%s*%[" and not is_single_entry(call, q, url, body)
 	if is_list and not q.next and (link or why) then return read(call, q, nil, listing) end
+	if not q.next and (link or why) and has_list(body) then listing.unpaged = q end
 	return body, response
 end
 
@@ -270,6 +291,11 @@ local function discover(o, asked)
 	if code == "conflict" then code = "http" end -- or it would say that the list lacks this machine
 	if not got then return nil, why, code end
 	list, why = rest.inventory(o, got)
+	if list and o.belongs and got.unpaged and count_belonging(list.instances) < #list.instances then
+		mark_truncated(call, got.unpaged, got, "only the first was read, and `belongs` has rejected a member's instance; "
+			.. "set the request's `items` and `next`, or `next = function() end` if it has one page")
+		list, why = rest.inventory(o, got)
+	end
 	if not list then return nil, ("%s: %s"):format(o.what, why), "parse" end
 	list.self = inventory.own(list.self, asked)
 	local empty = not list.instances[1]

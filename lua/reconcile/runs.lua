@@ -176,6 +176,7 @@ end
 
 ---@class Run.Maintaining
 ---@field launch EtcdCommand?  of the running etcd; its settings replace those of the policy in `policy`
+---@field confirms boolean?  a change rests on this pass, so it waits for a new list from an API that paces requests
 ---@field configured Policy?  the policy without them
 ---@field configured_me Me?  this node according to the policy, if the last pass's `me` is that of a running etcd
 

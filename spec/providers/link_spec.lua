@@ -95,6 +95,24 @@ describe("provider.json with a Link header", function()
 		assert.same({ true, 2, 21 }, { list.complete, #list.instances, #calls })
 	end)
 
+	it("counts a page as empty if its list is null or missing, whatever else it has", function()
+		for _, empty in ipairs { '{"hosts":null,"links":[%d]}', '{"links":[%d]}', '{"hosts":[],"links":[%d]}' } do
+			for _, items in ipairs { "hosts", function(body) return body.hosts end } do
+				local list, calls = discover(endless(function(i) return i == 1 and '{"hosts":' .. A .. "}" or empty:format(i) end),
+					{ items = items })
+				assert.same({ true, 1, 11 }, { list.complete, #list.instances, #calls })
+			end
+		end
+	end)
+
+	it("does not let `belongs` reject a member on the first page of an `also` object", function()
+		for _, belongs in ipairs { true, false } do
+			local list, calls = discover({ ["/hosts"] = A, ["/group"] = page('{"hosts":["b"]}', "?page=2") },
+				{ also = { group = { path = "/group" } }, belongs = function() return belongs end })
+			assert.same({ belongs, 2 }, { list.complete, #calls })
+		end
+	end)
+
 	it("does not count a page as empty if `items` has dropped its entries", function()
 		local function with_address(body)
 			local _, host = next(body.hosts)

@@ -107,12 +107,15 @@ describe("throttled discovery", function()
 		assert.is_false(discovery.skipped(run))
 	end)
 
-	it("completes if the API takes only one request at a time, and then backs off", function()
+	it("completes if the API takes only one request at a time, and then reuses the list until a change needs a new one", function()
 		run.launch = {}
 		serve({ REFUSED, "{}" }, { REFUSED, "{}" }, { "{}" })
 		assert(pass())
-		passes(20, 10)
+		local reused = assert(passes(15, 5))
 		assert.equal(5, #mock.calls)
+		serve { REFUSED, "{}" }
+		run.confirms = true
+		assert.not_equal(reused, assert(pass()))
 	end)
 
 	it("lets a command ride out every short burst", function()

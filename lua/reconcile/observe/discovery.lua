@@ -28,7 +28,7 @@ local REUSE = 5 -- seconds for which a list that may trail the truth anyway is u
 -- for them.
 local BACKOFF_PERIODS = 2.5
 local BACKOFF_CAP = 40 -- seconds, unless those periods are longer
-local RESTART_RETRIES = 2
+local RESTART_RETRIES, PACED_RETRIES = 2, 2
 
 -- What a run remembers of its provider: `last`, the list that was read last; `track`, since when it reads the same;
 -- `missing`, the members whose machines are asked for by id; `asked`, the names of those that have been; `asking`, the
@@ -72,8 +72,14 @@ local function last_address(run)
 	return address and tables.contains(net.interfaces(), address) and address or nil
 end
 
+-- Returns whether the API has throttled a supervisor's last discovery, but has let it finish.
+local function is_paced(run, known)
+	return run.launch and known.backoff and known.backoff.complete
+end
+
 -- A supervisor beside its etcd loses nothing by waiting for a later pass. Other runs ride out the start of a burst.
 local function retry_limits(run, known, optional)
+	if run.confirms or is_paced(run, known) then return { retries = PACED_RETRIES, delay = 1 } end
 	if run.launch or known.backoff then return { retries = 0, delay = 1 } end
 	return { retries = run.acts and optional and RESTART_RETRIES or math.huge, delay = run.acts and 1 or 0 }
 end
@@ -97,6 +103,7 @@ local function call_provider(run, known, ask, optional)
 		local count = not complete and known.backoff and known.backoff.count + 1 or 1
 		known.backoff = scope.refusal and (run.launch or not complete) and {
 			count = count, message = scope.refusal, ends = task.now() + backoff_delay(run, count), failed = not list,
+			complete = complete,
 		} or nil
 	end })
 	list, why, code = guarded.read("discover", run.policy.discover, inventories.read,
@@ -115,8 +122,10 @@ end
 local function read(run, known, optional)
 	local began, last, missing = task.now(), known.last, known.missing
 	if last and run.approvals and last.read < run.approvals.granted_at then last = nil end
-	if last and last.lag > 0 and began - last.read < REUSE and not machines.unasked(run) then return last end
-	known.skipped = known.backoff and began < known.backoff.ends
+	local backs_off, paced = known.backoff and began < known.backoff.ends, is_paced(run, known)
+	local reusable = last and (last.lag > 0 and began - last.read < REUSE or backs_off and paced and not run.confirms)
+	if reusable and not machines.unasked(run) then return last end
+	known.skipped = backs_off and not paced
 	if known.skipped then return nil, known.backoff.message, "throttled" end
 	local ask = {
 		missing = guarded.copy(missing), deadline = began + machines.patience(run), acts = run.acts or nil,

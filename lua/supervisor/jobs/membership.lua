@@ -96,7 +96,9 @@ function membership:intend(turn, may_remove)
 		return nil, message or "this node no longer coordinates cluster maintenance; the node that takes over will retry"
 	end
 	run.deadline = task.now() + runs.PASS_TIMEOUT
+	run.confirms = true
 	local again = reconcile.take(run)
+	run.confirms = nil
 	local same = again and again.permit and again.plan.action == wanted.action and again.plan.member == wanted.member
 	local stands_in = again and self.nospace and self.services.coordinator:stands_in(again.facts)
 	if same and (election.held(seat) or stands_in) then return again end

@@ -11,6 +11,7 @@ local guarded = require "util.guarded"
 local job = require "supervisor.job"
 local supervised = require "reconcile.supervised"
 local task = require "util.task"
+local throttle = require "util.throttle"
 
 ---@class TerminationJob : Job
 ---@field notice Notice?
@@ -53,7 +54,10 @@ function termination:query(f)
 		source = self.source
 	end
 	if not source then return nil end
-	local notice, message = task.within(TIMEOUT, guarded.call, "notice", source)
+	local notice, message = task.within(TIMEOUT, function()
+		throttle.enter { retries = 0, delay = 1 } -- the next poll is soon enough
+		return guarded.call("notice", source)
+	end)
 	if not notice then return nil, message end
 	return guarded.read("notice", source, validate, notice)
 end
