@@ -115,7 +115,9 @@ function etcd_version.find(run)
 		local path = etcd_version.path(name)
 		local print = paths.fingerprint(path)
 		local known = run.state:recall "etcd"
-		if print and known and known.print == print then return known.version, path, unsure end
+		if print and known and known.print == print and root_state.is_plain(known.version) then
+			return known.version, path, unsure
+		end
 		local version = print and ask(path, etcd_version.environment(run.policy))
 		if version then
 			if run.acts then run.state:remember("etcd", { print = print, version = version }) end
@@ -128,8 +130,7 @@ end
 
 -- Returns whether launch/chooser.lua may start intact data with this etcd if the policy's program is missing.
 local function is_fallback(run, path)
-	local last, author = run.state:recall "exec"
-	if author and root_state.owns_wal(run.place.wal) then return true end
+	local last = run.state:recall "exec"
 	return type(last) ~= "table" or tables.any(last, function(word) return etcd_version.path(tostring(word)) == path end)
 end
 

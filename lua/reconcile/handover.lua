@@ -104,16 +104,14 @@ end
 
 -- Starts what the chooser offers in place of a command that cannot be executed. Returns what program.become does.
 local function exec_otherwise(run, f, made, why)
-	local record, roots = launches.read(run.state), root_state.owns_wal(run.place.wal)
-	if roots and record.exec_author then record.exec = nil end -- that user could not start this data
-	local previous = run.supervisor and run.supervisor.previous()
-	if roots and previous and record.last_good and record.last_good.launch.author then previous = nil end
-	local choice = chooser.choose(record, f, { previous = previous, exec_failed = {
+	local record = launches.read(run.state)
+	local choice = chooser.choose(record, f, { previous = run.supervisor and run.supervisor.previous(), exec_failed = {
 		last_usable = record.exec ~= nil and not program.unusable(record.exec),
-		owns_data = f.data_dir.state == "member" and (roots or program.may_own(run.policy.etcd.data_dir)),
+		owns_data = f.data_dir.state == "member" and program.may_own(run.policy.etcd.data_dir)
+			and not (run.place.wal and (root_state.needed(run.place.path) or root_state.needed(run.place.wal))),
 	} })
 	if not choice.argv or program.unusable(choice.argv) then return nil, why end
-	local permitted, refusal = root_state.become(choice.author)
+	local permitted, refusal = root_state.become(choice.author, run.place.wal)
 	if not permitted then return nil, ("%s; %s"):format(why, refusal) end
 	log.error(("%s. Starting etcd anyway %s, because the data directory is intact")
 		:format(why, choice.kind == "PATH" and "from PATH" or "with its previous command line"))

@@ -20,11 +20,11 @@ local NAME, RECORD = "/etcd-bootstrap.root", "/launches.json"
 local OTHERS = tonumber("022", 8) -- may write
 local NOBODY = 65534 -- see User
 
----Returns whether this process is root, and another user can change a state directory or one of its parents.
----@param state_dir string
+---Returns whether this process is root, and another user can change a directory or one of its parents.
+---@param directory string
 ---@return boolean
-function root_state.needed(state_dir)
-	return privilege.writer(state_dir) ~= nil
+function root_state.needed(directory)
+	return privilege.writer(directory) ~= nil
 end
 
 ---Returns the directory for the files that this process must be able to trust. That is the state directory if it can
@@ -52,7 +52,7 @@ function root_state.create(state_dir)
 	return ok and directory or state_dir, message
 end
 
--- Root's directory may not outlast a container, while the state directory's volume does. The user can delete a
+-- Root's directory may not outlast a container, while the state directory's volume does. The user can rename a
 -- directory of root's there, but cannot put a file into it.
 local function on_volume(state_dir)
 	return ("%s%s/%s.json"):format(state_dir, NAME, root_state.directory(state_dir):match "[^/]*$")
@@ -72,7 +72,7 @@ end
 ---@param state_dir string
 ---@return table?
 function root_state.read(state_dir)
-	for _, path in ipairs { on_volume(state_dir), root_state.directory(state_dir) .. RECORD } do
+	for _, path in ipairs { root_state.directory(state_dir) .. RECORD, on_volume(state_dir) } do
 		local origin = {}
 		local record = state_file.read(path, origin)
 		if record and not origin.author then return record end
@@ -107,14 +107,6 @@ function root_state.describe(author)
 	return ("%s can change the record of etcd's last start"):format(author.uid == NOBODY and group or "uid " .. author.uid)
 end
 
----Returns whether this process is root, and no other user can run etcd on a WAL directory.
----@param wal string?
----@return boolean
-function root_state.owns_wal(wal)
-	local stat = wal and proc.uid() == 0 and fs.stat(wal, { follow = true })
-	return stat and stat.uid == 0 and stat.mode & OTHERS == 0 or false
-end
-
 ---Gives up root for the rest of this process, in order to act on a user's record.
 ---@param author User?  nil for a record that can be trusted
 ---@param wal string?  the WAL directory, if etcd is to be started
@@ -122,7 +114,10 @@ end
 function root_state.become(author, wal)
 	if not author or proc.uid() ~= 0 then return true end
 	local reason = root_state.describe(author)
-	if root_state.owns_wal(wal) then return nil, ("%s, but only root can use %s"):format(reason, wal) end
+	local stat = wal and fs.stat(wal, { follow = true })
+	if stat and stat.uid == 0 and stat.mode & OTHERS == 0 then
+		return nil, ("%s, but only root can use %s"):format(reason, wal)
+	end
 	local ok, message = privilege.drop(author)
 	if not ok then return nil, ("%s, and this process %s"):format(reason, message) end
 	root_state.dropped = true

@@ -114,13 +114,14 @@ describe("root, in the directories of etcd's user,", function()
 		end
 	end)
 
-	world.it("starts data that only root can use with the etcd on PATH, rather than by that user's record", function(w)
+	world.it("does not start data that only root can use by that user's record, or for lack of one", function(w)
 		found(w)
 		sh(w, "rm -r etcd-bootstrap.root")
 		tamper(w)
 		assert.matches("only root can use", command(w, 2, "supervise", { policy = TYPO }):log())
-		w:boot("a", { policy = NO_PROGRAM, env = { PATH = w.root .. ":/usr/bin:/bin" } })
-		w:must_get("a", "key", "value")
+		assert.matches("only root can use", command(w, 1, "run", { policy = NO_PROGRAM }):log())
+		sh(w, "rm home/data.state/memory.json; chown 0 home/data")
+		command(w, 1, "run", { policy = NO_PROGRAM })
 		assert.equal("", sh(w, "cat home/ran"))
 	end)
 
@@ -136,8 +137,9 @@ describe("root, in the directories of etcd's user,", function()
 		local path = w.root .. "/home/data.state/memory.json"
 		local memory = json.decode(world.read(path))
 		memory.config.state, memory.me.token = "existing\nPLANTED=1", "$(PLANTED)"
+		memory.etcd.version = memory.etcd.version .. "\nPLANTED=1"
 		assert(fs.write(path, json.encode(memory), { owner = "4001:4001" }))
-		local raw = "{ ['-'] = function(config) return json.encode(config.env) end }"
+		local raw = "{ ['-'] = function(config) return json.encode(config) end }"
 		local text = command(w, 0, "run", { "--no-exec", policy = { output = raw, discover = "command { 'false' }" } }):stdout()
 		assert.same({ true }, { text:find "ETCD_NAME" ~= nil, (text:find "PLANTED") })
 	end)

@@ -169,8 +169,9 @@ local function sections_of(path, named)
 	local sections
 	sections, why, code = profiles.parse(text, path)
 	-- systemd gives the commands that it runs as root the HOME of the unit's user.
-	local owner = not named and proc.uid() == 0 and fs.stat(home(), { follow = true })
-	local author = owner and owner.uid ~= 0 and privilege.writer(home()) or nil
+	local directory = home()
+	local writer = directory and path:find(directory .. "/", 1, true) == 1 and privilege.writer(directory)
+	local author = writer and writer.gid ~= 0 and writer or nil
 	for _, section in pairs(sections or {}) do section[profiles.AUTHOR] = author end
 	return sections, why, code
 end

@@ -66,7 +66,7 @@ describe("the shared files", function()
 		assert.equal("UID4001", assert(chain.profile()).access_key)
 		env.AWS_PROFILE = "token"
 		assert.matches("Permission denied", (select(2, chain.profile())))
-		env.AWS_PROFILE, env.AWS_CONFIG_FILE = nil, config
+		env.AWS_PROFILE, env.HOME, env.AWS_CONFIG_FILE = nil, here.dir, config
 		assert.equal("UID0", assert(chain.profile()).access_key)
 	end)
 
