@@ -26,10 +26,10 @@ end
 ---@param policy Policy
 ---@param options cli.Options
 ---@param state State?  by default, the state directory is opened read-only
----@param purpose {client: boolean}?
+---@param purpose Purpose?
 ---@return Run, Facts
 function common.observe(policy, options, state, purpose)
-	local run = runs.command(policy, options, { state = state, client = purpose and purpose.client })
+	local run = runs.command(policy, options, setmetatable({ state = state }, { __index = purpose }))
 	return run, observe.after_election(run)
 end
 

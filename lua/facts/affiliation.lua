@@ -31,7 +31,6 @@ local MAX_NAMES = 10 -- of which every subset is tried as the list of initial me
 ---@field has_token boolean?  the policy sets etcd.token
 ---@field founded fun(): boolean  whether that token gives the ID of a member
 ---@field record fun(): "same"|"other"|"none"|"unknown"  its recorded token; called only if that matters
----@field backups fun(): "same"|"other"|"none"  whether the newest backup has its URLs, or others of listed instances
 
 ---Returns whose a cluster at secondary addresses is, and for a neighbour's, why.
 ---@param e Evidence
@@ -40,7 +39,7 @@ function affiliation.weigh(e)
 	if e.named then return "own" end
 	if e.other_marker then return "neighbour", "the marker names another cluster" end
 	if e.displaced then return "neighbour", "this node's cluster uses other addresses" end
-	-- A cluster's own members would use the policy's data directory. A copied policy has the same token and store.
+	-- A cluster's own members would use the policy's data directory. A copied policy has the same token.
 	local own = e.cohabits and not e.in_place and "unknown" or "own"
 	if e.has_token and e.founded() then return own end
 	local record = e.record()
@@ -48,9 +47,6 @@ function affiliation.weigh(e)
 	if record == "other" and (e.has_token or e.cohabits) then return "neighbour", "it has another `etcd.token`" end
 	if record == "unknown" then return "unknown" end
 	if e.in_place or record ~= "other" and e.on_primary or e.has_token and record == "same" then return own end
-	local backups = e.backups()
-	if backups == "same" then return own end
-	if backups == "other" then return "neighbour", "the backups are of a cluster at other addresses" end
 	if e.has_token and e.cohabits then return "neighbour", "it runs beside a node with an empty `etcd.data_dir`" end
 	return "unknown"
 end

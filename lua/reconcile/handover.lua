@@ -1,7 +1,6 @@
 -- handover.lua - the end of a run: writes the outputs, remembers what the next start may need, and starts etcd.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
-local gate = require "core.gate"
 local log = require "core.log"
 local later = require "util.lazy"
 local config = later "launch.config"
@@ -63,8 +62,7 @@ local function addresses(run, f, made)
 	return list
 end
 
--- Remembers what the next start needs if neither the provider nor any member answers then.
-local function remember(run, f, made, outputs)
+local function remember_membership(run, f, made)
 	local me, address = f.me, run.policy.etcd.address
 	run.state:remember("me", {
 		id = me.id, name = me.name, address = me.address, peer_urls = me.peer_urls, client_urls = me.client_urls,
@@ -78,12 +76,18 @@ local function remember(run, f, made, outputs)
 		run.state:remember("members", { cluster_id = made.cluster_id, addresses = addresses(run, f, made) })
 		journals.note_start(run.state:journal(), f, made)
 	end
+end
+
+-- Remembers what the next start needs if neither the provider nor any member answers then. A start that was only tried
+-- in an unproven cluster must not become evidence for it.
+local function remember(run, f, made, outputs)
+	if not (f.unproven and f.data_dir.state == "hidden") then remember_membership(run, f, made) end
 	local lasting, _, secrets = redaction.config(made), redaction.launch { argv = made.exec or {}, env = made.env }
 	for path, text in pairs(outputs) do outputs[path] = not redaction.exposes(text, secrets) and text or nil end
 	lasting.exec, lasting.exec_why = nil, nil -- `become` remembers the words, where JSON can hold them
 	run.state:remember("config", lasting)
 	run.state:remember("outputs", outputs)
-	if not me.running and (run.no_exec or not run.policy.exec) then launches.update(run.state, { running = false }) end
+	if not f.me.running and (run.no_exec or not run.policy.exec) then launches.update(run.state, { running = false }) end
 	return run.state:save()
 end
 
@@ -279,10 +283,6 @@ function handover.write(run, turn)
 	local ok, texts = output.write(told(run.policy, made), run.policy.output, how)
 	if not ok then return nil, texts .. (withheld or "") end
 	if plan.action == "standby" or run.policy.last_good then return made end
-	if f.unproven and f.data_dir.state == "hidden" then -- remembering this start would make it evidence
-		log.warn("etcd gets no peers, so it starts only if it has its data: " .. gate.foreign_cluster(f))
-		return made
-	end
 	if not run.supervisor then generated_job.report_unguarded(run, made, texts) end
 	if not f.me.running then locator.record(run, f.me.peer_urls[1], made.member_id) end
 	if plan.action == "new" and made.cluster_id then -- an earlier cluster may have had the same ID

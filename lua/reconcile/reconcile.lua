@@ -115,8 +115,12 @@ end
 
 -- The policy does not see a cluster at secondary addresses, and would blame the nodes that do not answer its roll call.
 local function with_unproven(plan, f)
-	if f.clusters[1] or plan.action ~= "wait" and plan.action ~= "claim" then return plan end
 	local reason, _, advice = gate.foreign_cluster(f)
+	if plan.action == "start" and f.data_dir.state == "hidden" then
+		return { action = "start", reason = "etcd gets no peers, so it starts only if it has its data: " .. reason,
+			warn = true, row = plan.row }
+	end
+	if f.clusters[1] or plan.action ~= "wait" and plan.action ~= "claim" then return plan end
 	return { action = "wait", reason = reason, advice = advice, cause = "address-ambiguous", warn = true, row = plan.row }
 end
 

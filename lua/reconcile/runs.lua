@@ -125,6 +125,7 @@ end
 ---@class Purpose  How a command differs from one that only reads.
 ---@field records boolean?  it may record that its cluster was replaced, although it holds no lock
 ---@field client boolean?  it neither joins nor evicts, and may run where the data directory is not visible
+---@field accepts (fun(id: Id): boolean)?  whether a client uses a cluster that may be a neighbour's; by default it does
 ---@field reissues boolean?  it may replace an order, so the facts show none
 ---@field reports_tls boolean?  it reports unusable TLS files itself
 ---@field reports_expiry boolean?  it reports the expiry of certificates itself
@@ -142,7 +143,7 @@ function runs.command(policy, options, purpose)
 	local run = from_options(policy, options, state, purpose.propose)
 	run.issues, run.thorough, run.reports_tls = not state.readonly, not purpose.quick, purpose.reports_tls
 	run.extension, run.records, run.reissues = purpose.extension, purpose.records, purpose.reissues
-	run.reports_expiry, run.client = purpose.reports_expiry, purpose.client
+	run.reports_expiry, run.client, run.accepts = purpose.reports_expiry, purpose.client, purpose.accepts
 	return run, runs.warn(run)
 end
 

@@ -2,11 +2,13 @@
 -- SPDX-License-Identifier: MIT
 local alarms = require "report.alarms"
 local backup = require "backup.take"
+local backups = require "history.backups"
 local catalog = require "history.catalog"
 local changes = require "backup.archive.changes"
 local common = require "cli.backup_common"
 local conclude = require "facts.conclude"
 local copy_check = require "standing.copy_check"
+local gate = require "core.gate"
 local plan = require "sdk.plan"
 local etcdutl = require "restore.etcdutl"
 local exit = require "reconcile.exit"
@@ -28,10 +30,11 @@ local stall = require "backup.stall"
 local standing = require "standing.standing"
 local states = require "etcd.storage.state"
 local tables = require "util.tables"
-local task = require "core.task"
+local task = require "util.task"
 local undo_delete = require "cli.undo_delete"
 
 local MIN_STORE_TIMEOUT = 300 -- seconds; a short `timeout` in the policy is meant for the bootstrap
+local LIST_TIMEOUT = 30 -- seconds
 local ACTIONS = { "list", "verify", "changes", "export" }
 local NEEDS = {
 	{ "prefix", "changes" }, { "since", "changes" }, { "to-index", "export" }, { "to-revision", "export" },
@@ -39,7 +42,13 @@ local NEEDS = {
 }
 
 local function take(policy, options, state)
-	local run <close>, f = common.observe(policy, options, state, { client = true })
+	local function is_in_store(id) -- a neighbour's backup would later be restored as this cluster's
+		return tables.find(task.within(LIST_TIMEOUT, backups.list, policy.backup.to), "cluster_id", plan.hex(id)) ~= nil
+	end
+	local run <close>, f = common.observe(policy, options, state, { client = true, accepts = is_in_store })
+	if f.unproven and not f.unproven.remembered then
+		return exit.failed("cannot take a backup: " .. gate.foreign_cluster(f))
+	end
 	if facts.two_with_quorum(f) then conclude.own_cluster(f) end
 	if not f.cluster and facts.two_with_quorum(f) then
 		log.error("cannot take a backup: " .. plan.split_brain(f).reason)

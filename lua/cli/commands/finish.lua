@@ -5,6 +5,7 @@ local clusters = require "facts.clusters"
 local conclude = require "facts.conclude"
 local exit = require "reconcile.exit"
 local finish = require "reconcile.finish"
+local gate = require "core.gate"
 local log = require "core.log"
 local observe = require "reconcile.observe.observe"
 local plans = require "sdk.plan"
@@ -95,14 +96,19 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	local run <close> = runs.command(policy, options, { records = true, client = true, propose = finish.decide })
+	local run <close> = runs.command(policy, options, { records = true, propose = finish.decide })
 	local turn, why, code = reconcile.settle(run)
 	if not turn then return exit.failed(why, code) end
 	if not turn.final or turn.plan.action ~= "start" then return exit.give_up(run, turn) end
 	if clusters.two_with_quorum(turn.facts) then log.warn(plans.split_brain(turn.facts).reason) end
 	conclude.own_cluster(turn.facts)
 	local f = await_gateway(run, turn.facts)
-	if f.unrecognizable then log.warn(("%s; %s"):format(f.unrecognizable.detail, f.unrecognizable.advice)) end
+	if f.unproven then
+		log.warn("leaving the marker and the registrations as they are: " .. gate.foreign_cluster(f))
+		return options.gate and wait_for_others(run) or exit.OK
+	elseif f.unrecognizable and not policy.marker then -- which is about to name the cluster
+		log.warn(("%s; %s"):format(f.unrecognizable.detail, f.unrecognizable.advice))
+	end
 	drill.share(run, f)
 	if policy.backup then settle_name(run, f) end
 	f = update_peer_url(run, f)

@@ -15,19 +15,17 @@ local probing = require "standing.probing"
 local standby = require "util.standby"
 local succession = require "standing.succession"
 local tables = require "util.tables"
-local task = require "core.task"
 local tokens = require "etcd.tokens"
-local catalog = lazy "history.catalog"
 local login = lazy "etcd.login"
 local marker = lazy "standing.marker"
 local token_record = lazy "etcd.token_record"
 
 local secondary = {}
 
-local STORE_TIMEOUT, STORE_REUSE = 5, 30 -- seconds
+local MARKER_TIMEOUT = 5 -- seconds
 
 -- By state directory, and then by cluster ID. `own` lasts, because a join may remove the member that was the evidence.
-local state_of = private(function() return { own = {}, logged = {}, logins = {}, catalog = {} } end)
+local state_of = private(function() return { own = {}, logged = {}, logins = {} } end)
 
 ---@alias Places table<string, {id: string, primary: boolean}>  the listed instances, by every URL that they could use
 
@@ -99,24 +97,14 @@ local function read_record(run, me, seen)
 	return token_record.is_transient(code, status) and "unknown" or "none"
 end
 
--- (waits)
-local function compare_backup(run, seen, places)
-	local state = state_of(run.state)
-	if run.policy.backup and task.now() >= (state.backup_expires or 0) then
-		local history = catalog.within(STORE_TIMEOUT, run.policy.backup.to, { cache = state.catalog })
-		for _, backup in ipairs(history and history.backups or {}) do
-			state.backed_up = backup.peer_urls and { { peer_urls = backup.peer_urls } } or state.backed_up
-		end
-		state.backup_expires = task.now() + STORE_REUSE
-	end
-	local members = run.policy.backup and state.backed_up or {}
-	if share_peer_url(seen.members, members) then return "same" end
-	return any_url(members, function(url) return places[url] end) and "other" or "none"
-end
-
 -- A client, such as `backup` in another container, may not see the data directory, and changes no membership.
 local function is_client(run)
 	return run.client or standby.is(run.policy)
+end
+
+-- (waits)
+local function client_accepts(run, seen)
+	return is_client(run) and (not run.accepts or run.accepts(seen.id))
 end
 
 -- Returns the evidence that needs neither a marker nor a past.
@@ -128,7 +116,6 @@ local function public_evidence(run, f, seen, places)
 		on_primary = any_url(seen.members, function(url) return places[url] and places[url].primary end),
 		founded = function() return affiliation.founded_with(me.token, seen.members, f.inventory.instances) end,
 		record = function() return read_record(run, me, seen) end,
-		backups = function() return compare_backup(run, seen, places) end,
 	}
 end
 
@@ -174,9 +161,7 @@ local function evidence(run, f, seen, places, past)
 		local id = places[probe.peer_url].id
 		return id == f.inventory.self or (f.probes[id] or {}).verdict == "waiting"
 	end)
-	if data.state == "member" then -- a successor may have a new token, and a store must not delay a start
-		e.record, e.backups = function() return "none" end, function() return "none" end
-	end
+	if data.state == "member" then e.record = function() return "none" end end -- a successor may have a new token
 	return e
 end
 
@@ -200,13 +185,13 @@ end
 function secondary.reject(run, f, probes, past)
 	local places, rejected, undecided = places_of(run.policy, f.inventory), {}, nil
 	local needs_proof = f.me and (f.data_dir.state == "empty" or f.data_dir.state == "hidden")
-		and not is_client(run) and not run.overrides["foreign-cluster"]
+		and not run.overrides["foreign-cluster"]
 	for _, seen in ipairs(sightings(probes, places)) do
 		local verdict, why = "own", nil
 		if not seen.primary then verdict, why = affiliation.weigh(evidence(run, f, seen, places, past())) end
 		if verdict == "own" then
 			state_of(run.state).own[seen.id] = true
-		elseif why or needs_proof then
+		elseif why or needs_proof and not client_accepts(run, seen) then
 			rejected[seen.id] = { cluster_id = seen.id, peer_url = seen.probes[1].peer_url,
 				quorum = tables.any(seen.probes, clusters.proves_quorum),
 				followed = not why and f.data_dir.state == "hidden" and tables.find(seen.members, "name", f.me.name) ~= nil }
@@ -226,17 +211,12 @@ local function responds_on_primary(run, f)
 	return tables.any(probing.at(run, f, urls), function(probe) return probe.cluster_id == f.cluster.id end)
 end
 
--- (waits)
-local function may_be_marked(run, seen)
-	local found = run.policy.marker and marker.look(run.policy.marker, STORE_TIMEOUT) or {}
-	return found.marker_unknown ~= nil or (found.marker or {}).cluster_id == seen.id
-end
-
 ---(waits) Returns a warning if a new instance in this running member's place could not recognize the cluster.
 ---@param run Run
 ---@param f Facts  with a cluster and an inventory
 ---@return {detail: string, advice: string, passing: boolean}?
 function secondary.forecast(run, f)
+	if (run.policy.backup or {}).restore == "auto" then return nil end -- the backup to restore has the peer URLs
 	local places, state = places_of(run.policy, f.inventory), state_of(run.state)
 	for url, place in pairs(places) do
 		if place.id == f.me.id and place.primary then places[url] = nil end
@@ -251,13 +231,16 @@ function secondary.forecast(run, f)
 		state.key, state.recognizable = key, e.has_token and e.founded() or responds_on_primary(run, f)
 	end
 	local record = not state.recognizable and e.has_token and e.record()
-	state.recognizable = state.recognizable or record == "same" or may_be_marked(run, seen) or e.backups() == "same"
+	state.recognizable = state.recognizable or record == "same"
 	if state.recognizable or record == "unknown" then return nil end
+	local found = run.policy.marker and marker.look(run.policy.marker, MARKER_TIMEOUT) or {}
+	state.recognizable = (found.marker or {}).cluster_id == seen.id
+	if state.recognizable or found.marker_unknown then return nil end
 	return {
 		detail = ("a replacement for this node would not join: cluster %s uses secondary addresses, such as %s, and nothing "
 			.. "shows a new node that it is not a neighbour's"):format(etcd.hex(seen.id), seen.probes[1].peer_url),
 		advice = "set the policy key `etcd.address` to the CIDR of the cluster's network",
-		passing = e.has_token or run.policy.marker ~= nil or run.policy.backup ~= nil, -- a coordinator writes the evidence
+		passing = e.has_token or run.policy.marker ~= nil, -- a coordinator writes the evidence
 	}
 end
 

@@ -77,7 +77,7 @@ local function launch(node, turn)
 	local run = node.services.run
 	if turn.plan.action == "fail" then return "failed", turn.plan.reason end
 	if turn.facts.me.running then
-		if run.once("occupied", true) then
+		if not turn.facts.unproven and run.once("occupied", true) then -- or the plan has said whose it may be
 			log.warn("an unsupervised etcd is using this node's data directory or ports; stop that process, and "
 				.. "etcd-bootstrap will start its own etcd")
 		end

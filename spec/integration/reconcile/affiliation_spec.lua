@@ -145,15 +145,17 @@ busted.describe("a cluster on the second addresses", function()
 		replace_c(w)
 	end)
 
-	it("is backed up without the data directory, and then takes a replacement", function(w)
+	it("is backed up without the data directory, once the store has a backup of it", function(w)
 		w.etcd.token = false
 		second_cluster(w, {})
 		w.policy.backup = ("{ to = directory { path = %q } }"):format(w.root .. "/store")
 		w.policy.marker = ("file { path = %q }"):format(w.root .. "/unwritten.json")
 		assert.matches("address-ambiguous", status_of_second(w), 1, true)
-		assert.equal(0, w:beside("a", "backup"):exit())
-		assert.not_matches("address-ambiguous", status_of_second(w), 1, true)
-		replace_c(w)
+		assert.matches(AMBIGUOUS, output(w, "a", "backup"), 1, true)
+		assert.equal(0, w:beside("a", "backup", { etcd = { address = ('"%s/24"'):format(w:address "a2":gsub("%d+$", "0")) } }):exit())
+		w:must_put("a2", "key", "value")
+		assert.equal(0, w:beside("b", "backup"):exit())
+		assert_waits(w, "c", AMBIGUOUS)
 	end)
 
 	it("restarts hidden data without evidence, but never gives an empty disk its peers", function(w)
@@ -171,6 +173,10 @@ busted.describe("a cluster on the second addresses", function()
 		end
 		boot(w:machine "c2".data)
 		w:must_get("c2", "key", "value")
+		w.policy.marker = ("file { path = %q }"):format(w.root .. "/marker.json")
+		assert.matches(AMBIGUOUS, output(w, "c", "finish", { etcd = { data_dir = "false" },
+			policy = { state_dir = ("%q"):format(w.root .. "/state") } }), 1, true)
+		assert.is_nil((world.read(w.root .. "/marker.json")))
 		world.invariant(assert.equal, before, member_ids(w, "a2"))
 	end)
 

@@ -41,7 +41,6 @@ local function observe(s)
 	local fakes = {
 		["core.log"] = { info = function() end },
 		["standing.succession"] = { observe = function() end },
-		["history.catalog"] = { within = function() return { backups = { { peer_urls = own.members[1].peer_urls } } } end },
 		["standing.probing"] = { at = function() return responses end },
 		["etcd.token_record"] = setmetatable({ read = function()
 			if s.busy then return nil, "timed out", "timeout" end
@@ -51,7 +50,7 @@ local function observe(s)
 	fakes["reconcile.observe.secondary"] = fresh("reconcile.observe.secondary", fakes)
 	local multihomed = fresh("reconcile.observe.multihomed", fakes)
 	local policy = { etcd = { address = "private_v4", token = token, scheme = "http", peer_scheme = "http", tls = {},
-		client_port = 2379, peer_port = 2380 }, backup = s.backups and {} }
+		client_port = 2379, peer_port = 2380 } }
 	local f, instances = build.facts("c", "abc"), {}
 	for i, name in ipairs(NAMES) do
 		instances[i] = { id = name, address = "10.1.0." .. i, other_addresses = { private_v4 = { "10.2.0." .. i } } }
@@ -75,8 +74,7 @@ describe("a cluster at secondary addresses", function()
 			local s = { neighbour = maybe(), has_token = maybe(), adopted = maybe(), recorded = maybe(),
 				marker = maybe() and maybe(), remembers = maybe() and maybe(), other_token = maybe() and "other" or tokens.DEFAULT }
 			s.cohabits, s.own_runs = s.neighbour and maybe(), s.neighbour and maybe() and maybe()
-			s.backups = maybe() and maybe()
-			local decided = s.backups or s.marker or s.remembers or s.own_runs or s.has_token and (s.recorded or s.cohabits)
+			local decided = s.marker or s.remembers or s.own_runs or s.has_token and (s.recorded or s.cohabits)
 				or s.cohabits and s.recorded and s.other_token == "other" or not s.neighbour and s.has_token and not s.adopted
 			assert.same({ url(decided and not s.neighbour and 2 or 1, 3), not decided, not (decided and s.neighbour) },
 				{ observe(s) }, "seed " .. seed)
