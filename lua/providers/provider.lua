@@ -8,7 +8,7 @@ local rest = require "sdk.rest"
 local task = require "task"
 
 local MAX_EMPTY_PAGES = 10 -- in a row end a list, because some APIs always link a next page
-local NO_ITEMS = {}
+local NO_ITEMS, NULL = {}, require "json".null
 
 -- Options -----------------------------------------------------------------------------------------
 
@@ -125,14 +125,14 @@ local function is_single_entry(call, q, url, items)
 	return q ~= call.o and #items == 1 and url:find "%?." ~= nil
 end
 
--- Returns whether two pages have the same keys and arrays. Other values, such as a page number, may differ.
+-- Returns whether two pages have the same keys and arrays. Links and values such as a page number may differ.
 local function same_entries(a, b, in_array)
 	if type(a) ~= "table" or type(b) ~= "table" then return a == b or not in_array and type(a) == type(b) end
 	for key in pairs(b) do
 		if a[key] == nil then return false end
 	end
 	for key, value in pairs(a) do
-		if not same_entries(value, b[key], in_array or a[1] ~= nil) then return false end
+		if key ~= "links" and key ~= "_links" and not same_entries(value, b[key], in_array or a[1] ~= nil) then return false end
 	end
 	return true
 end
@@ -144,11 +144,10 @@ local function contains(value, part)
 	return value == part
 end
 
-local function has_list(value)
-	for key, child in pairs(type(value) == "table" and value or {}) do
-		if key == 1 or has_list(child) then return true end
-	end
-	return false
+-- Returns whether a later page has no list because that is empty: some APIs then send null, or leave the field out.
+local function omits_list(q, body, link)
+	local value = type(q.items) ~= "function" and rest.get(body, q.items or "") or NULL
+	return value == NULL and (link ~= nil or next(body) == nil or contains(body, NULL))
 end
 
 -- Returns the number of empty pages in a row, up to this one. An `items` function may have dropped a page's entries.
@@ -168,7 +167,11 @@ local function read(call, q, query, listing)
 		local items, incomplete, inconclusive = items_of(q, body, call.here, response.headers)
 		local link, why
 		if not q.next then link, why = rest.next_link(url, response.headers) end
-		if type(items) ~= "table" and next_page and link then items = NO_ITEMS end -- an empty list may be null, or left out
+		if type(items) ~= "table" and next_page and not q.next and omits_list(q, body, link) then
+			items, paging.gap = NO_ITEMS, paging.gap or not contains(body, NULL)
+		elseif next_page and paging and paging.gap then
+			mark_truncated(call, q, listing, "one in between had no list")
+		end
 		if not items then
 			local field = type(q.items) == "string" and (" in its JSON field `%s`"):format(q.items) or ""
 			return nil, ("%s: the response has no instance list%s; check the provider option `endpoint` "
@@ -198,7 +201,7 @@ local function read_document(call, q, listing)
 	local link, why = rest.next_link(url, response.headers)
 	local is_list = response.body:find "^%s*%[" and not is_single_entry(call, q, url, body)
 	if is_list and not q.next and (link or why) then return read(call, q, nil, listing) end
-	if not q.next and (link or why) and has_list(body) then listing.unpaged = q end
+	if not q.next and (link or why) then listing.unpaged = q end
 	return body, response
 end
 

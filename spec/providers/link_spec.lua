@@ -105,9 +105,21 @@ describe("provider.json with a Link header", function()
 		end
 	end)
 
+	it("takes a last page with a null list for empty, but not an unreadable page", function()
+		local function outcome(second)
+			local ok, list = pcall(discover, { ["/hosts"] = page('{"hosts":' .. A .. "}", "/2"), ["/2"] = second, ["/3"] = '{"hosts":[]}' },
+				{ items = "hosts" })
+			return ok and list.complete
+		end
+		assert.is_true(outcome '{"hosts":null}')
+		for _, body in ipairs { '{"error":"shard down"}', '{"hosts":{"b":{}}}' } do
+			assert.same({ false, false }, { outcome(body), outcome(page(body, "/3")) })
+		end
+	end)
+
 	it("does not let `belongs` reject a member on the first page of an `also` object", function()
 		for _, belongs in ipairs { true, false } do
-			local list, calls = discover({ ["/hosts"] = A, ["/group"] = page('{"hosts":["b"]}', "?page=2") },
+			local list, calls = discover({ ["/hosts"] = A, ["/group"] = page('{"b":true}', "?page=2") },
 				{ also = { group = { path = "/group" } }, belongs = function() return belongs end })
 			assert.same({ belongs, 2 }, { list.complete, #calls })
 		end

@@ -118,6 +118,20 @@ describe("throttled discovery", function()
 		assert.not_equal(reused, assert(pass()))
 	end)
 
+	it("does not reuse that list once a member has joined, or if this node is to leave", function()
+		run.launch = {}
+		for _, change in ipairs {
+			function() discovery.look_for(run, build.members "c") end,
+			function(list) list.instances[1].state = "leaving" end,
+		} do
+			serve({ REFUSED, "{}" }, { "{}" })
+			local list = assert(passes(5, 5))
+			list.lag = 0
+			change(list)
+			assert.not_equal(list, assert(passes(5, 5)))
+		end
+	end)
+
 	it("lets a command ride out every short burst", function()
 		for _ = 1, 3 do
 			serve { REFUSED, REFUSED, REFUSED, REFUSED, REFUSED, "{}" }

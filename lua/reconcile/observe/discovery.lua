@@ -36,6 +36,11 @@ local RESTART_RETRIES, PACED_RETRIES = 2, 2
 -- complete list lacks this machine; `backoff`, set by call_provider; `skipped`, see machines.skipped.
 local state_of = private(function() return { track = {}, missing = {}, asked = {}, wanted = task.event() } end)
 
+-- Returns whether the API has throttled a supervisor's last discovery, but has let it finish.
+local function is_paced(run, known)
+	return run.launch and known.backoff and known.backoff.complete
+end
+
 ---Returns the last list that this run has read.
 ---@return Inventory?
 function machines.last(run)
@@ -60,7 +65,7 @@ end
 ---@return boolean
 function machines.unasked(run)
 	local known = state_of(run)
-	for _, member in ipairs(known.last and known.last.lag > 0 and known.missing or {}) do
+	for _, member in ipairs(known.last and (known.last.lag > 0 or is_paced(run, known)) and known.missing or {}) do
 		if not known.asked[member.name] and not alive.own_instances(member, known.last)[1] then return true end
 	end
 	return false
@@ -70,11 +75,6 @@ local function last_address(run)
 	local last = run.state:recall "me"
 	local address = last and (last.own or last.address)
 	return address and tables.contains(net.interfaces(), address) and address or nil
-end
-
--- Returns whether the API has throttled a supervisor's last discovery, but has let it finish.
-local function is_paced(run, known)
-	return run.launch and known.backoff and known.backoff.complete
 end
 
 -- A supervisor beside its etcd loses nothing by waiting for a later pass. Other runs ride out the start of a burst.
@@ -123,7 +123,8 @@ local function read(run, known, optional)
 	local began, last, missing = task.now(), known.last, known.missing
 	if last and run.approvals and last.read < run.approvals.granted_at then last = nil end
 	local backs_off, paced = known.backoff and began < known.backoff.ends, is_paced(run, known)
-	local reusable = last and (last.lag > 0 and began - last.read < REUSE or backs_off and paced and not run.confirms)
+	local decisive = run.confirms or last and (facts.myself(last) or {}).state == "leaving"
+	local reusable = last and (last.lag > 0 and began - last.read < REUSE or backs_off and paced and not decisive)
 	if reusable and not machines.unasked(run) then return last end
 	known.skipped = backs_off and not paced
 	if known.skipped then return nil, known.backoff.message, "throttled" end
