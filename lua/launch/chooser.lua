@@ -13,7 +13,7 @@ local redaction = require "launch.redaction"
 ---@class LaunchInputs
 ---@field wanted Launch?  the policy's; nil before the safety gate has permitted a start, and with `exec_failed`
 ---@field exec_failed {last_usable: boolean, owns_data: boolean}?  set if the policy's command cannot be executed.
----`last_usable`: the record's `exec` can be executed. `owns_data`: this user owns the data directory.
+---`last_usable`: the record's `exec` can be executed. `owns_data`: the data directory is this user's alone.
 ---@field previous string[]?  the last good command line, if its binary still exists
 ---@field installed string?  the version of the policy's etcd, if it is to be checked against the data
 ---@field refused string?  the version of an etcd that has exited because it cannot use the data

@@ -68,21 +68,26 @@ local function write_on_volume(state_dir, record)
 	return record and fs.mkdir(directory, { mode = "0700" }) and state_file.write(path, record)
 end
 
----Returns root's record, if it has one that no other user can have written.
+---Returns the newest of root's records that no other user can have written, and its serial number.
 ---@param state_dir string
----@return table?
+---@return table?, integer
 function root_state.read(state_dir)
+	local newest, highest = nil, 0
 	for _, path in ipairs { root_state.directory(state_dir) .. RECORD, on_volume(state_dir) } do
 		local origin = {}
 		local record = state_file.read(path, origin)
-		if record and not origin.author then return record end
+		local serial = record and not origin.author and math.tointeger(record.serial) or 0
+		if record and serial > highest then newest, highest, record.serial = record, serial, nil end
 	end
+	return newest, highest
 end
 
 ---@param state_dir string
 ---@param record table
 ---@return true?, string?
 function root_state.write(state_dir, record)
+	record = tables.copy(record)
+	record.serial = select(2, root_state.read(state_dir)) + 1
 	local ok
 	local directory, message = root_state.create(state_dir)
 	if directory ~= state_dir then ok, message = state_file.write(directory .. RECORD, record) end

@@ -153,6 +153,19 @@ local function hide(text)
 	end
 end
 
+-- For root, returns another user who can change the home directory that a file is in. systemd gives the commands that
+-- it runs as root the HOME of the unit's user.
+local function home_writer(path)
+	local directory = home()
+	local inside = directory and path:find(directory:gsub("/+$", "") .. "/", 1, true) == 1
+	local writer = inside and privilege.writer(directory) or nil
+	if not writer or writer.gid ~= 0 then return writer end
+	local pin <close>, pinned = privilege.pin(directory) -- root's group is no other user, so look past it
+	if not pin then return writer end
+	local own = privilege.writer(pinned)
+	return own and own.gid ~= 0 and own or nil
+end
+
 -- The sections of a file.  One that is not there has none, and neither has one in its usual place that cannot be
 -- read, as in the home directory of another user: that is warned of once.
 local function sections_of(path, named)
@@ -168,10 +181,7 @@ local function sections_of(path, named)
 	hide(text)
 	local sections
 	sections, why, code = profiles.parse(text, path)
-	-- systemd gives the commands that it runs as root the HOME of the unit's user.
-	local directory = home()
-	local writer = directory and path:find(directory .. "/", 1, true) == 1 and privilege.writer(directory)
-	local author = writer and writer.gid ~= 0 and writer or nil
+	local author = home_writer(path)
 	for _, section in pairs(sections or {}) do section[profiles.AUTHOR] = author end
 	return sections, why, code
 end
