@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local date = require "util.date"
 local tables = require "util.tables"
+local task = require "util.task"
 
 local backups = {}
 
@@ -75,6 +76,17 @@ function backups.list(store)
 	end
 	table.sort(list, backups.older)
 	return list
+end
+
+---(waits) Returns whether a store has a backup of a cluster, or nil and why that is unknown.
+---@param store BackupStore
+---@param cluster_id string  hexadecimal
+---@param timeout number  seconds
+---@return boolean?, string?
+function backups.has_cluster(store, cluster_id, timeout)
+	local list, message = task.within(timeout, backups.list, store)
+	if not list then return nil, ("cannot list the backups in %s: %s"):format(store.what, message) end
+	return tables.find(list, "cluster_id", cluster_id) ~= nil
 end
 
 ---Returns the backups that have both files.

@@ -132,7 +132,8 @@ local function same_entries(a, b, in_array)
 		if a[key] == nil then return false end
 	end
 	for key, value in pairs(a) do
-		if key ~= "links" and key ~= "_links" and not same_entries(value, b[key], in_array or a[1] ~= nil) then return false end
+		local is_links = key == "links" or key == "_links"
+		if not is_links and not same_entries(value, b[key], in_array or a[1] ~= nil) then return false end
 	end
 	return true
 end

@@ -117,8 +117,9 @@ end
 local function with_unproven(plan, f)
 	local reason, _, advice = gate.foreign_cluster(f)
 	if plan.action == "start" and f.data_dir.state == "hidden" then
-		return { action = "start", reason = "etcd gets no peers, so it starts only if it has its data: " .. reason,
-			warn = true, row = plan.row }
+		local outcome = f.me.running and "an etcd is running here, but "
+			or "etcd gets no peers, so it starts only if it has its data: "
+		return { action = "start", reason = outcome .. reason, warn = true, row = plan.row }
 	end
 	if f.clusters[1] or plan.action ~= "wait" and plan.action ~= "claim" then return plan end
 	return { action = "wait", reason = reason, advice = advice, cause = "address-ambiguous", warn = true, row = plan.row }

@@ -3,6 +3,7 @@
 -- reported.  A registrar compares what is registered with what is wanted, and writes the difference.
 -- SPDX-License-Identifier: MIT
 local backoff = require "util.backoff"
+local gate = require "core.gate"
 local log = require "core.log"
 local net = require "core.net"
 local task = require "core.task"
@@ -93,6 +94,7 @@ end
 ---@return Want|nil, string?, Code?
 function register.want(policy, f, before_start)
 	if not f.cluster then return nil, facts.obstacle(f) or "no cluster with quorum is reachable", "quorum" end
+	if f.unproven then return nil, gate.foreign_cluster(f), "conflict" end
 	local members, silent = voters(f, before_start)
 	local all = #facts.voters(f.cluster)
 	if #members < facts.majority(all) then -- they would not be taken out for being out of our sight

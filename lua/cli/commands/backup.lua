@@ -30,7 +30,7 @@ local stall = require "backup.stall"
 local standing = require "standing.standing"
 local states = require "etcd.storage.state"
 local tables = require "util.tables"
-local task = require "util.task"
+local task = require "core.task"
 local undo_delete = require "cli.undo_delete"
 
 local MIN_STORE_TIMEOUT = 300 -- seconds; a short `timeout` in the policy is meant for the bootstrap
@@ -42,12 +42,14 @@ local NEEDS = {
 }
 
 local function take(policy, options, state)
+	local stored, store_error
 	local function is_in_store(id) -- a neighbour's backup would later be restored as this cluster's
-		return tables.find(task.within(LIST_TIMEOUT, backups.list, policy.backup.to), "cluster_id", plan.hex(id)) ~= nil
+		stored, store_error = backups.has_cluster(policy.backup.to, plan.hex(id), LIST_TIMEOUT)
+		return stored == true
 	end
 	local run <close>, f = common.observe(policy, options, state, { client = true, accepts = is_in_store })
 	if f.unproven and not f.unproven.remembered then
-		return exit.failed("cannot take a backup: " .. gate.foreign_cluster(f))
+		return exit.failed("cannot take a backup: " .. (store_error or gate.foreign_cluster(f)))
 	end
 	if facts.two_with_quorum(f) then conclude.own_cluster(f) end
 	if not f.cluster and facts.two_with_quorum(f) then

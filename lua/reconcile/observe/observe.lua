@@ -106,7 +106,7 @@ local function update_journal(run, f)
 		journal.forget_foreign(record, f.clusters[1])
 	elseif #f.clusters ~= 1 or f.clusters[1].id ~= memory.doubted then
 		journal.note_timers(record, f, { now = task.time(), clock = task.now() }, responses_of(run.state))
-		journal.note_seen(record, f)
+		if not (f.cluster and multihomed.unproven(run, f)) then journal.note_seen(record, f) end
 	end
 end
 

@@ -16,13 +16,14 @@ local standby = require "util.standby"
 local succession = require "standing.succession"
 local tables = require "util.tables"
 local tokens = require "etcd.tokens"
+local backups = lazy "history.backups"
 local login = lazy "etcd.login"
 local marker = lazy "standing.marker"
 local token_record = lazy "etcd.token_record"
 
 local secondary = {}
 
-local MARKER_TIMEOUT = 5 -- seconds
+local STORE_TIMEOUT = 5 -- seconds
 
 -- By state directory, and then by cluster ID. `own` lasts, because a join may remove the member that was the evidence.
 local state_of = private(function() return { own = {}, logged = {}, logins = {} } end)
@@ -216,7 +217,6 @@ end
 ---@param f Facts  with a cluster and an inventory
 ---@return {detail: string, advice: string, passing: boolean}?
 function secondary.forecast(run, f)
-	if (run.policy.backup or {}).restore == "auto" then return nil end -- the backup to restore has the peer URLs
 	local places, state = places_of(run.policy, f.inventory), state_of(run.state)
 	for url, place in pairs(places) do
 		if place.id == f.me.id and place.primary then places[url] = nil end
@@ -233,14 +233,17 @@ function secondary.forecast(run, f)
 	local record = not state.recognizable and e.has_token and e.record()
 	state.recognizable = state.recognizable or record == "same"
 	if state.recognizable or record == "unknown" then return nil end
-	local found = run.policy.marker and marker.look(run.policy.marker, MARKER_TIMEOUT) or {}
+	local found = run.policy.marker and marker.look(run.policy.marker, STORE_TIMEOUT) or {}
 	state.recognizable = (found.marker or {}).cluster_id == seen.id
 	if state.recognizable or found.marker_unknown then return nil end
+	local restores = run.place.path and (run.policy.backup or {}).restore == "auto" -- that backup has the peer URLs
+	state.recognizable = restores and backups.has_cluster(run.policy.backup.to, etcd.hex(seen.id), STORE_TIMEOUT)
+	if restores and state.recognizable ~= false then return nil end
 	return {
 		detail = ("a replacement for this node would not join: cluster %s uses secondary addresses, such as %s, and nothing "
 			.. "shows a new node that it is not a neighbour's"):format(etcd.hex(seen.id), seen.probes[1].peer_url),
 		advice = "set the policy key `etcd.address` to the CIDR of the cluster's network",
-		passing = e.has_token or run.policy.marker ~= nil, -- a coordinator writes the evidence
+		passing = restores or e.has_token or run.policy.marker ~= nil, -- a coordinator writes the evidence
 	}
 end
 

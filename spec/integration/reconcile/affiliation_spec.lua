@@ -171,11 +171,12 @@ busted.describe("a cluster on the second addresses", function()
 			assert.not_equal(0, boot(w.root .. "/empty"):exit())
 			assert.equal("c=" .. w:peer "c2", w:env "c".ETCD_INITIAL_CLUSTER)
 		end
+		assert.not_matches('"seen"', world.read(w.root .. "/state/journal.json") or "")
 		boot(w:machine "c2".data)
 		w:must_get("c2", "key", "value")
 		w.policy.marker = ("file { path = %q }"):format(w.root .. "/marker.json")
-		assert.matches(AMBIGUOUS, output(w, "c", "finish", { etcd = { data_dir = "false" },
-			policy = { state_dir = ("%q"):format(w.root .. "/state") } }), 1, true)
+		assert.matches(AMBIGUOUS, output(w, "c", "finish", { "--gate", "--timeout=3", etcd = { data_dir = "false" },
+			policy = { register = ("function() fs.write(%q, '') end"):format(w.root .. "/marker.json"), state_dir = ("%q"):format(w.root .. "/state") } }), 1, true)
 		assert.is_nil((world.read(w.root .. "/marker.json")))
 		world.invariant(assert.equal, before, member_ids(w, "a2"))
 	end)
