@@ -145,8 +145,25 @@ local function contains(value, part)
 	return value == part
 end
 
+local function is_about_paging(key)
+	for word in ("link prev next page pagin offset cursor count total"):gmatch "%S+" do
+		if tostring(key):lower():find(word, 1, true) then return true end
+	end
+	return false
+end
+
+local function has_changed(value, before)
+	if type(value) ~= "table" or type(before) ~= "table" then return value ~= NULL and value ~= before end
+	for key, field in pairs(value) do
+		if not is_about_paging(key) and has_changed(field, before[key]) then return true end
+	end
+	return false
+end
+
 -- Returns whether a later page has no list because that is empty: some APIs then send null, or leave the field out.
-local function omits_list(q, body, link)
+-- Any field that has changed since the page before may report an error, unless it is about paging.
+local function omits_list(q, body, link, before)
+	if has_changed(body, before) then return false end
 	local value = type(q.items) ~= "function" and rest.get(body, q.items or "") or NULL
 	return value == NULL and (link ~= nil or next(body) == nil or contains(body, NULL))
 end
@@ -168,7 +185,7 @@ local function read(call, q, query, listing)
 		local items, incomplete, inconclusive = items_of(q, body, call.here, response.headers)
 		local link, why
 		if not q.next then link, why = rest.next_link(url, response.headers) end
-		if type(items) ~= "table" and next_page and not q.next and omits_list(q, body, link) then
+		if type(items) ~= "table" and next_page and not q.next and omits_list(q, body, link, paging.body) then
 			items, paging.gap = NO_ITEMS, paging.gap or not contains(body, NULL)
 		elseif next_page and paging and paging.gap then
 			mark_truncated(call, q, listing, "one in between had no list")

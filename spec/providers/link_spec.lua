@@ -98,7 +98,7 @@ describe("provider.json with a Link header", function()
 	it("counts a page as empty if its list is null or missing, whatever else it has", function()
 		for _, empty in ipairs { '{"hosts":null,"links":[%d]}', '{"links":[%d]}', '{"hosts":[],"links":[%d]}' } do
 			for _, items in ipairs { "hosts", function(body) return body.hosts end } do
-				local list, calls = discover(endless(function(i) return i == 1 and '{"hosts":' .. A .. "}" or empty:format(i) end),
+				local list, calls = discover(endless(function(i) return i == 1 and '{"links":[1],"hosts":' .. A .. "}" or empty:format(i) end),
 					{ items = items })
 				assert.same({ true, 1, 11 }, { list.complete, #list.instances, #calls })
 			end
@@ -107,12 +107,12 @@ describe("provider.json with a Link header", function()
 
 	it("takes a last page with a null list for empty, but not an unreadable page", function()
 		local function outcome(second)
-			local ok, list = pcall(discover, { ["/hosts"] = page('{"hosts":' .. A .. "}", "/2"), ["/2"] = second, ["/3"] = '{"hosts":[]}' },
-				{ items = "hosts" })
+			local ok, list = pcall(discover, { ["/hosts"] = page('{"ok":true,"hosts":' .. A .. "}", "/2"), ["/2"] = second,
+				["/3"] = '{"hosts":[]}' }, { items = "hosts" })
 			return ok and list.complete
 		end
-		assert.is_true(outcome '{"hosts":null}')
-		for _, body in ipairs { '{"error":"shard down"}', '{"hosts":{"b":{}}}' } do
+		assert.is_true(outcome '{"ok":true,"offset":1,"hosts":null}')
+		for _, body in ipairs { '{"error":"shard down"}', '{"error":"shard down","hosts":null}', '{"ok":false,"hosts":null}', '{"hosts":{"b":{}}}' } do
 			assert.same({ false, false }, { outcome(body), outcome(page(body, "/3")) })
 		end
 	end)

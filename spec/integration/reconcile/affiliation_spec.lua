@@ -175,9 +175,10 @@ busted.describe("a cluster on the second addresses", function()
 		boot(w:machine "c2".data)
 		w:must_get("c2", "key", "value")
 		w.policy.marker = ("file { path = %q }"):format(w.root .. "/marker.json")
+		world.write(w.root .. "/hosts", "")
 		assert.matches(AMBIGUOUS, output(w, "c", "finish", { "--gate", "--timeout=3", etcd = { data_dir = "false" },
-			policy = { register = ("function() fs.write(%q, '') end"):format(w.root .. "/marker.json"), state_dir = ("%q"):format(w.root .. "/state") } }), 1, true)
-		assert.is_nil((world.read(w.root .. "/marker.json")))
+			policy = { register = ("{ hosts { path = %q, name = 'etcd' } }"):format(w.root .. "/hosts"), state_dir = ("%q"):format(w.root .. "/state") } }), 1, true)
+		assert.same({ "" }, { world.read(w.root .. "/hosts"), (world.read(w.root .. "/marker.json")) })
 		world.invariant(assert.equal, before, member_ids(w, "a2"))
 	end)
 

@@ -64,6 +64,9 @@ describe("the shared files", function()
 		local env = { HOME = here:path "home" }
 		restore = fake.environment(env)
 		assert.equal("UID4001", assert(chain.profile()).access_key)
+		assert.equal(0, proc.run { "chmod", "775", here.dir }.status)
+		env.HOME, env.AWS_CONFIG_FILE = env.HOME .. "/", config
+		assert.equal("UID4001", assert(chain.profile()).access_key)
 		env.AWS_PROFILE = "token"
 		assert.matches("Permission denied", (select(2, chain.profile())))
 		env.AWS_PROFILE, env.HOME, env.AWS_CONFIG_FILE = nil, here.dir, config
