@@ -85,8 +85,9 @@ end
 ---@return boolean?, string?
 function backups.has_cluster(store, cluster_id, timeout)
 	local list, message = task.within(timeout, backups.list, store)
-	if not list then return nil, ("cannot list the backups in %s: %s"):format(store.what, message) end
-	return tables.find(list, "cluster_id", cluster_id) ~= nil
+	if list then return tables.find(list, "cluster_id", cluster_id) ~= nil end
+	if message:find(store.what, 1, true) then return nil, message end
+	return nil, ("cannot list the backups in %s: %s"):format(store.what, message)
 end
 
 ---Returns the backups that have both files.
