@@ -145,9 +145,9 @@ local function contains(value, part)
 	return value == part
 end
 
-local function is_about_paging(key)
-	for word in ("link prev next page pagin offset cursor count total"):gmatch "%S+" do
-		if tostring(key):lower():find(word, 1, true) then return true end
+local function is_about_paging(name)
+	for word in ("link prev next page pagin offset cursor count total more"):gmatch "%S+" do
+		if name:find(word, 1, true) then return true end
 	end
 	return false
 end
@@ -155,12 +155,16 @@ end
 local function has_changed(value, before)
 	if type(value) ~= "table" or type(before) ~= "table" then return value ~= NULL and value ~= before end
 	for key, field in pairs(value) do
-		if not is_about_paging(key) and has_changed(field, before[key]) then return true end
+		local name = tostring(key):lower()
+		if (name:find "err" or name:find "fail") and field ~= NULL and not same_entries(field, before[key], true) then
+			return true
+		end
+		if not is_about_paging(name) and has_changed(field, before[key]) then return true end
 	end
 	return false
 end
 
--- Returns whether a later page has no list because that is empty: some APIs then send null, or leave the field out.
+-- Returns whether a later page has no list because it is empty: some APIs then send null, or leave the field out.
 -- Any field that has changed since the page before may report an error, unless it is about paging.
 local function omits_list(q, body, link, before)
 	if has_changed(body, before) then return false end

@@ -112,7 +112,8 @@ describe("provider.json with a Link header", function()
 			return ok and list.complete
 		end
 		assert.is_true(outcome '{"ok":true,"offset":1,"hosts":null}')
-		for _, body in ipairs { '{"error":"shard down"}', '{"error":"shard down","hosts":null}', '{"ok":false,"hosts":null}', '{"hosts":{"b":{}}}' } do
+		for _, body in ipairs { '{"error":"shard down"}', '{"error":"shard down","hosts":null}', '{"ok":false,"hosts":null}', '{"hosts":{"b":{}}}',
+			'{"error_count":1,"hosts":null}' } do
 			assert.same({ false, false }, { outcome(body), outcome(page(body, "/3")) })
 		end
 	end)
