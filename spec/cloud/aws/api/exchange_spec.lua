@@ -192,7 +192,7 @@ describe("cloud.aws.api.request", function()
 	it("tells what was refused before the time was over", function()
 		answers(ec2_error(503, "RequestLimitExceeded", "slower"), { ["do"] = "hang" })
 		local random = math.random
-		math.random = function() return 0 end -- luacheck: ignore
+		math.random = function() return 0.2 end -- luacheck: ignore
 		local _, why, code = ask { deadline = task.now() + 2 }
 		math.random = random -- luacheck: ignore
 		assert.equal("timeout", code)
