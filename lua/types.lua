@@ -1231,6 +1231,12 @@ function privilege.pin(path, mode) end
 --- For root, returns another user who can change a file or a component of its path. The file need not exist.
 ---@return User?
 function privilege.writer(path) end
+--- Creates a symbolic link, without flushing its directory.
+---@return true|nil, string?, Code?
+function privilege.symlink(target, path) end
+--- Returns the target of a symbolic link that root owns, and nil for anything else.
+---@return string?
+function privilege.readlink(path) end
 --- Makes this process that user for good. Its children inherit only the variables that etcd uses.
 ---@param user User
 ---@return true|nil, string?, Code?

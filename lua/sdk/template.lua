@@ -3,6 +3,7 @@
 local lazy = require "util.lazy"
 local guard = lazy "util.template.guard"
 local quote = lazy "util.template.quote"
+local shell = lazy "util.shell"
 local text_template = lazy "util.template.text"
 
 ---@alias Template fun(config: Config): string?, string?, Code?
@@ -36,7 +37,7 @@ end
 ---@param value string
 ---@return string? value, string? message, Code? code
 function template.plain(key, value)
-	local byte = value:match "[^%w_@%%+=:,./%[%]-]"
+	local byte = shell.special_character(value)
 	if byte then
 		return nil, ("%s contains the character %q, which this output format cannot quote; "
 			.. "use the shell, systemd or docker template"):format(key, byte), "usage"

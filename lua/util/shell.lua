@@ -33,4 +33,11 @@ function shell.paths(list)
 	return table.concat(words, " ")
 end
 
+---Returns the first character that systemd, Docker and shells do not all read alike in an unquoted assignment.
+---@param value string
+---@return string?
+function shell.special_character(value)
+	return value:match "[^%w_@%%+=:,./%[%]-]"
+end
+
 return shell

@@ -82,6 +82,33 @@ static int privilege_writer(lua_State *L)
 	return 1;
 }
 
+/* privilege.symlink(target, path) -> true | nil, message, code */
+static int privilege_symlink(lua_State *L)
+{
+	const char *target = fs_check_path(L, 1), *path = fs_check_path(L, 2);
+	struct path p;
+
+	no_effect(L, "privilege.symlink");
+	bool ok = path_resolve(path, PATH_ENTRY, &p) && path_enter(&p) &&
+		  symlinkat(target, p.dir, p.name) == 0;
+	path_close(&p);
+	return fs_finish(L, "create", path, &(struct trouble){ ok ? NULL : "", errno, false });
+}
+
+/* privilege.readlink(path) -> target | nil */
+static int privilege_readlink(lua_State *L)
+{
+	int fd = path_open(fs_check_path(L, 1), O_PATH | O_NOFOLLOW, NULL);
+	char target[PATH_MAX] = "";
+	struct stat st;
+	bool ok = fd >= 0 && fstat(fd, &st) == 0 && st.st_uid == 0 &&
+		  readlinkat(fd, "", target, sizeof target - 1) > 0;
+
+	close_fd(&fd);
+	lua_pushstring(L, ok ? target : NULL);
+	return 1;
+}
+
 /* privilege.drop(user) -> true | nil, message, code */
 static int privilege_drop(lua_State *L)
 {
@@ -103,6 +130,8 @@ int luaopen_core_privilege(lua_State *L)
 		{ "drop", privilege_drop },
 		{ "open", privilege_open },
 		{ "pin", privilege_pin },
+		{ "readlink", privilege_readlink },
+		{ "symlink", privilege_symlink },
 		{ "writer", privilege_writer },
 		{ NULL, NULL },
 	};

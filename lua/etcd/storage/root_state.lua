@@ -4,11 +4,14 @@
 -- own copy of those where only root can write. To act on any other, it becomes the user who wrote it.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
+local format = require "util.format"
 local fs = require "core.fs"
+local json = require "core.json"
 local log = require "core.log"
 local paths = require "util.paths"
 local privilege = require "core.privilege"
 local proc = require "core.proc"
+local shell = require "util.shell"
 local state_file = require "util.state_file"
 local tables = require "util.tables"
 
@@ -52,32 +55,53 @@ function root_state.create(state_dir)
 	return ok and directory or state_dir, message
 end
 
--- Root's directory may not outlast a container, while the state directory's volume does. The user can rename a
--- directory of root's there, but cannot put a file into it.
-local function on_volume(state_dir)
-	return ("%s%s/%s.json"):format(state_dir, NAME, root_state.directory(state_dir):match "[^/]*$")
+-- Root's directory may not outlast a container, while the state directory's volume does. No mode protects a file there,
+-- since Kubernetes' fsGroup changes it. But nobody can forge or change a link of root's. So the record is named after
+-- its digest, and counts if such a link has that name as its target.
+local function volume_prefix(state_dir)
+	return ("root-%s."):format(root_state.directory(state_dir):match "[^/]*$")
+end
+
+local function volume_name(state_dir, text)
+	return volume_prefix(state_dir) .. crypto.hex(crypto.sha256(text)) .. ".json"
+end
+
+-- Returns the paths of the records and links on the volume.
+local function list_volume(state_dir)
+	local prefix, list = volume_prefix(state_dir), {}
+	for _, name in ipairs(fs.list(state_dir) or {}) do
+		if name:sub(1, #prefix) == prefix then table.insert(list, state_dir .. "/" .. name) end
+	end
+	return list
+end
+
+local function read_on_volume(state_dir, link)
+	local name = privilege.readlink(link)
+	local text = name and fs.read(state_dir .. "/" .. name)
+	local record = text and name == volume_name(state_dir, text) and json.decode(text)
+	return record and format.check(record, link) and record or nil
 end
 
 local function write_on_volume(state_dir, record)
-	local path, directory = on_volume(state_dir), state_dir .. NAME
-	local stat = fs.stat(directory)
-	if stat and (not record or stat.uid ~= 0 or stat.mode & OTHERS ~= 0) then -- as after `chown -R`
-		fs.remove(path)
-		fs.rmdir(directory)
-	end
-	return record and fs.mkdir(directory, { mode = "0700" }) and state_file.write(path, record)
+	local text = json.encode(record)
+	local name = volume_name(state_dir, text)
+	local path, link = state_dir .. "/" .. name, ("%s/%s.link"):format(state_dir, name)
+	fs.remove(link) -- after `chown -R`, it is no longer root's
+	return fs.write(path, text, { mode = "0600" }) and privilege.symlink(name, link) and fs.sync(state_dir)
+		and { [path] = true, [link] = true }
 end
 
 ---Returns the newest of root's records that no other user can have written, and its serial number.
 ---@param state_dir string
 ---@return table?, integer
 function root_state.read(state_dir)
-	local newest, highest = nil, 0
-	for _, path in ipairs { root_state.directory(state_dir) .. RECORD, on_volume(state_dir) } do
-		local origin = {}
-		local record = state_file.read(path, origin)
-		local serial = record and not origin.author and math.tointeger(record.serial) or 0
-		if record and serial > highest then newest, highest, record.serial = record, serial, nil end
+	local origin, newest, highest = {}, nil, 0
+	local own = state_file.read(root_state.directory(state_dir) .. RECORD, origin)
+	local records = { not origin.author and own or nil }
+	for _, path in ipairs(list_volume(state_dir)) do records[#records + 1] = read_on_volume(state_dir, path) end
+	for _, record in ipairs(records) do
+		local serial = math.tointeger(record.serial) or 0
+		if serial > highest then newest, highest, record.serial = record, serial, nil end
 	end
 	return newest, highest
 end
@@ -92,15 +116,19 @@ function root_state.write(state_dir, record)
 	local directory, message = root_state.create(state_dir)
 	if directory ~= state_dir then ok, message = state_file.write(directory .. RECORD, record) end
 	local lasts = ok and (fs.stat(directory) or {}).device == (fs.stat(state_dir, { follow = true }) or {}).device
-	if write_on_volume(state_dir, not lasts and record) or ok then return true end
-	return nil, message or ("another user can change every parent of %s"):format(state_dir)
+	local current = not lasts and write_on_volume(state_dir, record) or ok and {}
+	if not current then return nil, message or ("another user can change every parent of %s"):format(state_dir) end
+	for _, path in ipairs(list_volume(state_dir)) do
+		if not current[path] then fs.remove(path) end
+	end
+	return true
 end
 
 ---Returns whether a stored value has only strings that no template needs to quote.
 ---@param value any
 ---@return boolean
 function root_state.is_plain(value)
-	if type(value) ~= "table" then return type(value) ~= "string" or not value:find "[^%w_@%%+=:,./%[%]-]" end
+	if type(value) ~= "table" then return type(value) ~= "string" or not shell.special_character(value) end
 	return not tables.any(value, function(entry) return not root_state.is_plain(entry) end)
 end
 

@@ -6,19 +6,53 @@ local root_state = require "etcd.storage.root_state"
 local scratch = require "spec.support.scratch"
 
 describe("root's record in another user's state directory", function()
-	it("counts only if it is the newer one, and root alone can write to its directory", function()
-		if proc.uid() ~= 0 then pending "needs root" end
-		local here = scratch.new()
-		finally(function() here:remove() end)
-		local dir = here:path "state"
-		assert(fs.mkdir(dir, { owner = "4001" }))
-		for _, program in ipairs { "first", "second" } do assert(root_state.write(dir, { exec = { program } })) end
-		local name = ("state/etcd-bootstrap.root/%s.json"):format(root_state.directory(dir):match "[^/]*$")
-		for serial, expected in ipairs { "second", "second", "volume" } do
-			here:write(name, ('{"serial":%d,"exec":["volume"]}'):format(serial))
-			assert.same({ exec = { expected } }, (root_state.read(dir)))
-		end
-		assert.equal(0, proc.run { "chown", "4001", dir .. "/etcd-bootstrap.root" }.status)
-		assert.same({ exec = { "second" } }, (root_state.read(dir)))
+	local here, dir
+	before_each(function()
+		here = scratch.new()
+		dir = here:path "state"
 	end)
+	after_each(function() here:remove() end)
+
+	local function sh(script)
+		assert.equal(0, proc.run { "sh", "-ec", 'cd "$0"; ' .. script, dir }.status)
+	end
+
+	-- A file takes the place of root's directory, so the records go to the volume.
+	local function write_on_volume(...)
+		if proc.uid() ~= 0 then pending "needs root" end
+		assert(fs.mkdir(dir, { owner = "4001" }))
+		here:write("etcd-bootstrap.root", "")
+		for _, program in ipairs { ... } do assert(root_state.write(dir, { exec = { program } })) end
+	end
+
+	it("is the newest one, wherever an older one is put back", function()
+		write_on_volume "first"
+		sh "cp -a . ../old"
+		write_on_volume "second"
+		assert.equal(2, #fs.list(dir))
+		sh "cp -a ../old/* .; rm ../etcd-bootstrap.root"
+		assert.same({ exec = { "second" } }, (root_state.read(dir)))
+		assert(root_state.write(dir, { exec = { "third" } }))
+		assert.same({}, fs.list(dir))
+		sh "cp -a ../old/* ."
+		assert.same({ exec = { "third" } }, (root_state.read(dir)))
+	end)
+
+	it("counts whoever can write to it, but not for another directory", function()
+		write_on_volume "etcd"
+		sh "chgrp -R 4001 .; chmod -R g+rwX .; cp -a . ../other"
+		assert.same({ exec = { "etcd" } }, (root_state.read(dir)))
+		sh(("mv ../other/*.link ../other/root-%s.link"):format(root_state.directory(here:path "other"):match "[^/]*$"))
+		assert.is_nil((root_state.read(here:path "other")))
+	end)
+
+	for _, change in ipairs { "sed -i s/etcd/evil/ *.json", "chown -R 4001 .", "rm *.link", "rm *.json" } do
+		it(("does not count after `%s`, until root writes it again"):format(change), function()
+			write_on_volume "etcd"
+			sh(change)
+			assert.is_nil((root_state.read(dir)))
+			write_on_volume "etcd"
+			assert.same({ exec = { "etcd" } }, (root_state.read(dir)))
+		end)
+	end
 end)
