@@ -1,14 +1,18 @@
--- Finds an etcdutl that can restore a snapshot: the one on PATH, or else the packaged one. For the executable
+-- Finds and runs an etcdutl that can restore a snapshot: the one on PATH, or else the packaged one. For the executable
 -- PREFIX/bin/etcd-bootstrap, that is PREFIX/libexec/etcd-bootstrap/etcdutl.
 -- SPDX-License-Identifier: MIT
+local database = require "etcd.storage.database"
 local etcd_version = require "etcd.version"
 local fs = require "core.fs"
 local log = require "core.log"
+local privilege = require "core.privilege"
 local proc = require "core.proc"
+local textfile = require "util.textfile"
 
 local etcdutl = {}
 
-local TIMEOUT = 20 -- seconds
+local TIMEOUT, RUN_TIMEOUT = 20, 3600 -- seconds
+local PINNED = "/proc/%d+/fd/%d+" -- see privilege.pin
 
 -- Returns the oldest etcdutl that can restore a snapshot of this etcd. One older than that etcd does not know its
 -- format, and one before 3.6 leaves the old members in the database; see restore_commands.lua.
@@ -55,6 +59,41 @@ function etcdutl.find(version)
 	return nil, ("restoring a backup requires etcdutl %s or later, but %s, and %s; install a current etcd-bootstrap "
 		.. "package, or copy etcdutl from an etcd release archive to /usr/local/bin")
 		:format(minimum_for(version), found, reason), "missing"
+end
+
+-- (waits)
+local function execute(program, arguments)
+	local result, message, code = proc.run { timeout = RUN_TIMEOUT, kept = true, program, table.unpack(arguments) }
+	if not result then return nil, message, code end
+	if result.status == 0 then return result.stdout end
+	return nil, textfile.last_line(result.stderr) or ("etcdutl failed without a message (%s %d)"):format(
+		result.status and "exit status" or "killed by signal", result.status or result.signal), "spawn"
+end
+
+---(waits) Runs etcdutl on a database, and returns its standard output. If the one on PATH fails on pinned paths, the
+---packaged one is tried, because a wrapper that starts a container or changes the user cannot open those.
+---@param path string  of the database
+---@param arguments string[]
+---@return string?, string?, Code?
+function etcdutl.run(path, arguments)
+	local version = database.cluster_version(path)
+	local program, find_error, find_code = etcdutl.find(version)
+	if not program then return nil, find_error, find_code end
+	local pin <close>, pinned, pin_code = privilege.pin(path)
+	if not pin then return nil, pinned, pin_code end
+	local words = {}
+	for i, word in ipairs(arguments) do words[i] = word == path and pinned or word end
+	local output, message, code = execute(program, words)
+	if code == "spawn" and program == "etcdutl" and table.concat(words, " "):find(PINNED) then
+		local other, reason = packaged(version)
+		output = other and execute(other, words)
+		if not other and (message:find(PINNED .. "%S*: no such") or message:find(PINNED .. "%S*: permission denied")) then
+			message = ("%s. In another user's directories, a wrapper around etcdutl must not start a container or change "
+				.. "the user, and %s; install the etcd-bootstrap package, or etcdutl itself"):format(message, reason)
+		end
+	end
+	if output then return output end
+	return nil, message:gsub(PINNED, { [pinned] = path }), code
 end
 
 ---(waits) Logs a warning if the policy takes backups that this node could not restore.

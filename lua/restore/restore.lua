@@ -2,20 +2,14 @@
 -- and token form one new cluster. The caller decides whether a restore is safe, and installs the data.
 -- SPDX-License-Identifier: MIT
 local commands = require "restore.restore_commands"
-local database = require "etcd.storage.database"
 local etcdutl = require "restore.etcdutl"
 local fs = require "core.fs"
 local log = require "core.log"
 local minor = require "etcd.version".minor
-local privilege = require "core.privilege"
-local proc = require "core.proc"
 local source = require "restore.source"
 local stored_alarms = require "restore.stored_alarms"
-local textfile = require "util.textfile"
 
 local restore = {}
-
-local TIMEOUT = 3600 -- seconds for etcdutl
 
 ---A verified copy of a snapshot in the data directory. Closing it deletes the copy.
 ---@class StagedSnapshot
@@ -100,19 +94,9 @@ end
 ---@return true?, string?, Code?
 function restore.build(staged, target)
 	local unchanged = staged.sha256 and not staged.disarmed and not staged.point
-	local program, find_error, find_code = etcdutl.find(database.cluster_version(staged.file))
-	if not program then return nil, find_error, find_code end
-	local pin <close>, file, pin_code = privilege.pin(staged.file)
-	if not pin then return nil, file, pin_code end
-	local command = commands.etcdutl(file, target, { checksum = unchanged, program = program })
-	command.timeout, command.kept = TIMEOUT, true
-	local result, message, code = proc.run(command)
-	if not result then return nil, message, code end
-	if result.status ~= 0 then
-		local cause = textfile.last_line(result.stderr) or ("etcdutl failed without a message (%s %d)"):format(
-			result.status and "exit status" or "killed by signal", result.status or result.signal)
-		return nil, "cannot build the data directory from the snapshot: " .. cause, "spawn"
-	end
+	local command = commands.etcdutl(staged.file, target, { checksum = unchanged })
+	local ok, message, code = etcdutl.run(staged.file, { table.unpack(command, 2) })
+	if not ok then return nil, "cannot build the data directory from the snapshot: " .. message, code end
 	if staged.corrupt then
 		log.warn("cleared the CORRUPT alarm stored in the data: when it was saved, the members' data differed. Check that "
 			.. "the restored keys are right")

@@ -17,7 +17,6 @@ local garbage = require "util.garbage"
 local http = require "core.http"
 local installer = require "etcd.storage.installer"
 local json = require "core.json"
-local privilege = require "core.privilege"
 local proc = require "core.proc"
 local protobuf = require "etcd.protobuf"
 local tables = require "util.tables"
@@ -27,7 +26,7 @@ local workspace = require "etcd.storage.workspace"
 
 local scratch_etcd = {}
 
-local ETCDUTL_TIMEOUT, ETCD_TIMEOUT = 3600, 900 -- seconds; for etcd, to start or to apply one batch
+local ETCD_TIMEOUT = 900 -- seconds to start or to apply one batch
 local COMPACTION_TIMEOUT = 60 -- seconds
 local MIN_POLL, MAX_POLL = 0.005, 0.1 -- seconds
 local BATCH_BYTES, BATCH_ENTRIES = 2 << 20, 4096
@@ -81,18 +80,8 @@ end
 ---@param action string  for the error message
 ---@return string? stdout, string?, Code?
 local function run_etcdutl(action, path, ...)
-	local program, find_error, find_code = etcdutl.find(database.cluster_version(path))
-	if not program then return nil, find_error, find_code end
-	local pin <close>, pinned, pin_code = privilege.pin(path)
-	if not pin then return nil, pinned, pin_code end
-	local command = { timeout = ETCDUTL_TIMEOUT, kept = true, program, ... }
-	for i, word in ipairs(command) do
-		if word == path then command[i] = pinned end
-	end
-	local result, message, code = proc.run(command)
-	if result and result.status == 0 then return result.stdout end
-	return nil, ("etcdutl %s failed on %s: %s"):format(action, path,
-		message or result and textfile.last_line(result.stderr) or "etcdutl printed no error message"), code or "spawn"
+	local output, message, code = etcdutl.run(path, { ... })
+	return output, message and ("etcdutl %s failed on %s: %s"):format(action, path, message), code
 end
 
 -- Before cluster version 3.6, checkpoints are stored only with a flag. Without it, a stored one would outlast the

@@ -114,6 +114,36 @@ describe("root, in the directories of etcd's user,", function()
 		end
 	end)
 
+	world.it("falls back without capabilities on a volume that fsGroup has opened to a group", function(w)
+		set_up(w)
+		sh(w, "mkdir etcd-bootstrap.root; chown -R 0 home")
+		local wrap = { "unshare", "-m", "sh", "-ec", [[chgrp -R 4001 "$0/home"; chmod -R g+rwX "$0/home"
+			mount -t tmpfs -o mode=755 none "$0/etcd-bootstrap.root"
+			exec setpriv --groups=4001 --bounding-set=-all "$@"]], w.root }
+		for _, policy in ipairs { {}, TYPO, NO_PROGRAM } do
+			w:boot("a", { verb = "supervise", wrap = wrap, policy = policy })
+			w:must_work "a"
+			world.await_match("last_good", function() return world.read(w.root .. "/home/data.state/memory.json") end)
+			w:stop "a"
+			tamper(w)
+		end
+		assert.equal("", sh(w, "cat home/ran"))
+	end)
+
+	world.it("restores with the packaged etcdutl if the one on PATH runs in a container", function(w)
+		found(w)
+		sh(w, ([[install -D %q prefix/bin/etcd-bootstrap; mkdir -p path prefix/libexec/etcd-bootstrap
+			printf '#!/bin/sh\nexec unshare -pf --mount-proc %%s "$@"\n' "$(command -v etcdutl)" >path/etcdutl
+			chmod +x path/etcdutl]]):format(fs.realpath(world.binary)))
+		local options = { "--yes", env = { PATH = w.root .. "/path:" .. os.getenv "PATH" },
+			wrap = { "sh", "-c", 'shift; exec "$0" "$@"', w.root .. "/prefix/bin/etcd-bootstrap" } }
+		assert.matches("must not start a container", command(w, 1, "recover", options):log())
+		sh(w, 'ln -s "$(command -v etcdutl)" prefix/libexec/etcd-bootstrap')
+		command(w, 0, "recover", options)
+		w:boot "a"
+		w:must_get("a", "key", "value")
+	end)
+
 	world.it("does not start data that only root can use by that user's record, or for lack of one", function(w)
 		found(w)
 		sh(w, "rm -r etcd-bootstrap.root")
