@@ -64,24 +64,29 @@ end
 
 local function remember_membership(run, f, made)
 	local me, address = f.me, run.policy.etcd.address
-	run.state:remember("me", {
+	local own = {
 		id = me.id, name = me.name, address = me.address, peer_urls = me.peer_urls, client_urls = me.client_urls,
 		own = me.own, token = me.token, on_interface = identity.is_local(me.address),
 		wanted = f.inventory and type(address) == "string" and address or me.wanted, -- another word means another address
 		trails = f.inventory and f.inventory.lag > 0 or not f.inventory and me.trails or nil,
 		former = multihomed.former_address(run, me),
 		policy = not discovery.last(run) and me.policy or run.policy.checksum, -- with which the provider last responded
-	})
+	}
+	if f.unproven and f.data_dir.state == "hidden" then -- see observe/tentative.lua
+		own.cluster_id = f.unproven.cluster_id
+		return run.state:remember("tentative", not f.unproven.remembered and own or nil)
+	end
+	run.state:remember("tentative", nil)
+	run.state:remember("me", own)
 	if made.cluster_id then
 		run.state:remember("members", { cluster_id = made.cluster_id, addresses = addresses(run, f, made) })
 		journals.note_start(run.state:journal(), f, made)
 	end
 end
 
--- Remembers what the next start needs if neither the provider nor any member answers then. A start that was only tried
--- in an unproven cluster must not become evidence for it.
+-- Remembers what the next start needs if neither the provider nor any member answers then.
 local function remember(run, f, made, outputs)
-	if not (f.unproven and f.data_dir.state == "hidden") then remember_membership(run, f, made) end
+	remember_membership(run, f, made)
 	local lasting, _, secrets = redaction.config(made), redaction.launch { argv = made.exec or {}, env = made.env }
 	for path, text in pairs(outputs) do outputs[path] = not redaction.exposes(text, secrets) and text or nil end
 	lasting.exec, lasting.exec_why = nil, nil -- `become` remembers the words, where JSON can hold them

@@ -50,7 +50,7 @@ static bool replaces_itself(const struct view *v)
 static bool refuse_secondary(const struct view *v, struct why *why)
 {
 	rule_no(why,
-	    "cluster %" PRIx64 " responds only at secondary addresses, such as %s, and may be "
+	    "cluster %" PRIx64 " was seen only at secondary addresses, such as %s, and may be "
 	    "this node's or a neighbour's, so this node neither joins it nor bootstraps",
 	    v->unproven.cluster, v->unproven.url);
 	if (v->marker.unknown)

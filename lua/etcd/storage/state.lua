@@ -33,7 +33,7 @@ State.__index = State
 -- The keys of which root keeps a copy; see root_state.lua. Root's copy of a fallback replaces the shared value. The
 -- other keys describe the latest start, whoever made it, so their copies only show whether that was root.
 local COPIED = { exec = "fallback", last_good = "fallback", fallback = "fallback", outputs = "fallback",
-	config = "latest", launch = "latest", me = "latest" }
+	config = "latest", launch = "latest", me = "latest", tentative = "latest" }
 
 -- Checks for the entries of the journal, and the tables that each remembered value must contain.
 local function is_id(value)
@@ -54,7 +54,7 @@ local LISTS = { asked_remove = is_removal, clusters = is_id, asides = is_table }
 local MAPS = { dead_since = is_death, pending_since = is_number } -- by member id
 local REMEMBERED = {
 	me = { "peer_urls", "client_urls" }, members = { "addresses" }, etcd = {}, exec = {}, outputs = {}, upgrade = {},
-	config = { "pairs", "env", "initial_cluster", "endpoints" },
+	config = { "pairs", "env", "initial_cluster", "endpoints" }, tentative = { "peer_urls", "client_urls" },
 }
 
 -- t where it is a table of valid entries, an empty table for nil, else nil.

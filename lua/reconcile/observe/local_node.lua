@@ -14,6 +14,7 @@ local multihomed = require "reconcile.observe.multihomed"
 local names = require "reconcile.observe.hostnames"
 local root_state = require "etcd.storage.root_state"
 local states = require "etcd.storage.state"
+local tentative = require "reconcile.observe.tentative"
 
 local me = {}
 
@@ -21,7 +22,8 @@ local me = {}
 -- An address that is on no interface of this machine cannot be checked, and a copied disk would carry another
 -- machine's: an empty disk without a claim must not act by it.
 function me.remembered(run, data)
-	local set, known, author = (run.configured or run.policy).etcd, run.state:recall "me"
+	local set, known, author = (run.configured or run.policy).etcd, tentative.recall(run, data)
+	if not known then known, author = run.state:recall "me" end
 	if not known then return nil end
 	if author and run.acts and not root_state.is_plain(known) then return nil end -- it would reach root's outputs
 	if known.address then

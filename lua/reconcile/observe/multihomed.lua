@@ -19,6 +19,7 @@ local private = require "util.private"
 local probing = require "standing.probing"
 local secondary = lazy "reconcile.observe.secondary"
 local tables = require "util.tables"
+local tentative = require "reconcile.observe.tentative"
 
 local multihomed = {}
 
@@ -174,6 +175,8 @@ function multihomed.search(run, f)
 		local members = (not rejected or rejected.followed) and probe.members or {}
 		table.move(members, 1, #members, #listed + 1, listed)
 	end
+	local last = not listed[1] and not (f.marker or {}).confirmed and tentative.recall(run, f.data_dir)
+	if last and not state.rejected[last.cluster_id] then listed = { last } end
 	state.initial = f.founding and not listed[1] and bootstrap_addresses.find(run, f, probes) or nil
 	state.listed, state.marked = listed, f.marker and f.marker.list or state.marked
 	return multihomed.apply(run, f.inventory, f.data_dir)
@@ -184,7 +187,8 @@ end
 ---@param f Facts
 ---@return Unproven?
 function multihomed.unproven(run, f)
-	if not multihomed.any(f.inventory) then return nil end
+	local repeated = tentative.unproven(run, f)
+	if repeated or not multihomed.any(f.inventory) then return repeated end
 	local state = state_of(run.state)
 	if f.cluster then return state.rejected[f.cluster.id] end
 	return state.undecided

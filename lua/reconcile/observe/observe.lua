@@ -42,6 +42,7 @@ local standing = require "standing.standing"
 local states = require "etcd.storage.state"
 local succession = require "standing.succession"
 local tables = require "util.tables"
+local tentative = require "reconcile.observe.tentative"
 local told = require "etcd.overrides"
 local twin = later "standing.twin"
 local witnesses = later "reconcile.observe.witnesses"
@@ -323,13 +324,14 @@ local function full_pass(run, f, asking)
 	if empty and not f.me.running and not standby.is(run.policy) then
 		f.unproven = not run.overrides["foreign-cluster"] and unproven(run, f) or nil
 		if f.cluster then partial_list.observe(run, f) end
-	elseif f.me.running and multihomed.any(f.inventory) then
+	elseif f.me.running then
 		f.unproven = empty and not run.launch and multihomed.unproven(run, f) or nil -- that etcd may be a neighbour's
-		f.unrecognizable = run.thorough and f.cluster and secondary.forecast(run, f) or nil
+		f.unrecognizable = run.thorough and f.cluster and multihomed.any(f.inventory) and secondary.forecast(run, f) or nil
 	end
 	record(run, f)
 	f.clock = task.now()
 	if empty then observe_backups(run, f) end -- last, because a cluster that was just recorded counts as a previous one
+	if f.unproven and f.unproven.tentative then tentative.assume_member(f) end
 end
 
 -- (waits) Returns the facts of a quick pass if that suffices for a restart, and otherwise those of a full pass.

@@ -103,6 +103,26 @@ busted.describe("beside a neighbour on the second addresses", function()
 		end)
 	end
 
+	it("a start that hidden data has tried there is no evidence, and etcd.address ends it", function(w)
+		w.etcd.token = false
+		local before = second_cluster(w, {})
+		w:kill "c2"
+		w:must_put("a2", "key", "value")
+		local options = { etcd = { data_dir = "false" }, policy = { state_dir = ("%q"):format(w.root .. "/state"),
+			exec = ("{ %q, '--data-dir=%s/empty' }"):format(world.etcd, w.root) } }
+		assert.not_equal(0, w:boot("c", options):exit())
+		assert_waits(w, "c", AMBIGUOUS, { policy = { state_dir = options.policy.state_dir } })
+		world.invariant(assert.equal, before, member_ids(w, "a2"))
+		for name in each "c a2 b2" do w:kill(name) end
+		options.policy.found, options.policy.marker = '"refused"', ("file { path = %q }"):format(w.root .. "/marker.json")
+		assert.not_equal(0, w:boot("c", options):exit())
+		assert.equal("c=" .. w:peer "c2", w:env "c".ETCD_INITIAL_CLUSTER)
+		options.etcd.address = ('"%s.0/24"'):format(w.net)
+		w:list({ { "c", others = { w:address "c2" } } }, "c")
+		w:boot("c", options)
+		w:must_work "c"
+	end)
+
 	it("nodes without evidence neither join nor bootstrap, until etcd.address is set", function(w)
 		w.etcd.token = false
 		local before = second_cluster(w, {})
@@ -179,6 +199,28 @@ busted.describe("a cluster on the second addresses", function()
 		assert.matches(AMBIGUOUS, output(w, "c", "finish", { "--gate", "--timeout=3", etcd = { data_dir = "false" },
 			policy = { register = ("{ hosts { path = %q, name = 'etcd' } }"):format(w.root .. "/hosts"), state_dir = ("%q"):format(w.root .. "/state") } }), 1, true)
 		assert.same({ "" }, { world.read(w.root .. "/hosts"), (world.read(w.root .. "/marker.json")) })
+		world.invariant(assert.equal, before, member_ids(w, "a2"))
+	end)
+
+	it("restarts hidden data without evidence after all nodes have stopped, also without the provider", function(w)
+		w.etcd.token = false
+		local before = second_cluster(w, {})
+		local function boot(name, options)
+			return w:boot(name, { etcd = { data_dir = "false", address = options.address }, policy = {
+				state_dir = ("%q"):format(w.root .. "/state-" .. name), discover = options.discover,
+				exec = ("{ %q, '--data-dir=%s' }"):format(world.etcd, w:machine(name .. "2").data) } })
+		end
+		for name in each "a b c" do
+			w:kill(name .. "2")
+			boot(name, {})
+			w:must_get(name .. "2", "network", "second")
+		end
+		for _, options in ipairs { {}, { discover = "function() return nil, 'down' end" },
+			{ address = ('"%s/24"'):format(w:address "a2":gsub("%d+$", "0")) } } do
+			for name in each "a b c" do w:kill(name) end
+			for name in each "a b c" do boot(name, options) end
+			for name in each "a2 b2 c2" do w:must_get(name, "network", "second") end
+		end
 		world.invariant(assert.equal, before, member_ids(w, "a2"))
 	end)
 
