@@ -145,31 +145,25 @@ local function contains(value, part)
 	return value == part
 end
 
-local function is_about_paging(name)
-	for word in ("link prev next page pagin offset cursor count total more"):gmatch "%S+" do
-		if name:find(word, 1, true) then return true end
-	end
-	return false
-end
-
 local function has_changed(value, before)
 	if type(value) ~= "table" or type(before) ~= "table" then return value ~= NULL and value ~= before end
 	for key, field in pairs(value) do
-		local name = tostring(key):lower()
-		if (name:find "err" or name:find "fail") and field ~= NULL and not same_entries(field, before[key], true) then
-			return true
-		end
-		if not is_about_paging(name) and has_changed(field, before[key]) then return true end
+		if has_changed(field, before[key]) then return true end
 	end
 	return false
 end
 
--- Returns whether a later page has no list because it is empty: some APIs then send null, or leave the field out.
--- Any field that has changed since the page before may report an error, unless it is about paging.
-local function omits_list(q, body, link, before)
-	if has_changed(body, before) then return false end
-	local value = type(q.items) ~= "function" and rest.get(body, q.items or "") or NULL
-	return value == NULL and (link ~= nil or next(body) == nil or contains(body, NULL))
+-- Returns whether a later page counts as empty although its list is null or missing. It may report an error instead,
+-- so it must have no new field. If a value has changed, only MAX_EMPTY_PAGES such pages can end the list.
+local function omits_list(q, body, link, paging)
+	local list = type(q.items) ~= "function" and rest.get(body, q.items or "") or NULL
+	if list ~= NULL then return false end
+	for key, value in pairs(body) do
+		local before = paging.body[key]
+		if value ~= NULL and (before == nil or before == NULL) then return false end
+	end
+	paging.changed = paging.changed or has_changed(body, paging.body)
+	return link ~= nil or not paging.changed
 end
 
 -- Returns the number of empty pages in a row, up to this one. An `items` function may have dropped a page's entries.
@@ -189,8 +183,8 @@ local function read(call, q, query, listing)
 		local items, incomplete, inconclusive = items_of(q, body, call.here, response.headers)
 		local link, why
 		if not q.next then link, why = rest.next_link(url, response.headers) end
-		if type(items) ~= "table" and next_page and not q.next and omits_list(q, body, link, paging.body) then
-			items, paging.gap = NO_ITEMS, paging.gap or not contains(body, NULL)
+		if type(items) ~= "table" and next_page and not q.next and omits_list(q, body, link, paging) then
+			items, paging.gap = NO_ITEMS, true
 		elseif next_page and paging and paging.gap then
 			mark_truncated(call, q, listing, "one in between had no list")
 		end

@@ -95,7 +95,7 @@ describe("provider.json with a Link header", function()
 		assert.same({ true, 2, 21 }, { list.complete, #list.instances, #calls })
 	end)
 
-	it("counts a page as empty if its list is null or missing, whatever else it has", function()
+	it("counts a page as empty if its list is null or missing, although another value changes", function()
 		for _, empty in ipairs { '{"hosts":null,"links":[%d]}', '{"links":[%d]}', '{"hosts":[],"links":[%d]}' } do
 			for _, items in ipairs { "hosts", function(body) return body.hosts end } do
 				local list, calls = discover(endless(function(i) return i == 1 and '{"links":[1],"hosts":' .. A .. "}" or empty:format(i) end),
@@ -111,11 +111,18 @@ describe("provider.json with a Link header", function()
 				["/3"] = '{"hosts":[]}' }, { items = "hosts" })
 			return ok and list.complete
 		end
-		assert.is_true(outcome '{"ok":true,"offset":1,"hosts":null}')
+		assert.is_true(outcome '{"ok":true,"hosts":null}')
 		for _, body in ipairs { '{"error":"shard down"}', '{"error":"shard down","hosts":null}', '{"ok":false,"hosts":null}', '{"hosts":{"b":{}}}',
-			'{"error_count":1,"hosts":null}' } do
+			'{"error_count":1,"hosts":null}', '{"pagination":{"error":"expired"},"hosts":null}' } do
 			assert.same({ false, false }, { outcome(body), outcome(page(body, "/3")) })
 		end
+	end)
+
+	it("does not end a list with pages that have a new field instead of the list", function()
+		assert.error_matches(function()
+			discover(endless(function(i) return i == 1 and '{"error":null,"hosts":' .. A .. "}" or '{"error":"down"}' end),
+				{ items = "hosts" })
+		end, "no instance list")
 	end)
 
 	it("does not let `belongs` reject a member on the first page of an `also` object", function()
