@@ -65,13 +65,27 @@ end
 local function execute(program, arguments)
 	local result, message, code = proc.run { timeout = RUN_TIMEOUT, kept = true, program, table.unpack(arguments) }
 	if not result then return nil, message, code end
-	if result.status == 0 then return result.stdout end
+	if result.status == 0 then return result.stdout or "" end
 	return nil, textfile.last_line(result.stderr) or ("etcdutl failed without a message (%s %d)"):format(
 		result.status and "exit status" or "killed by signal", result.status or result.signal), "spawn"
 end
 
----(waits) Runs etcdutl on a database, and returns its standard output. If the one on PATH fails on pinned paths, the
----packaged one is tried, because a wrapper that starts a container or changes the user cannot open those.
+-- (waits) A wrapper on PATH that starts a container or changes the user cannot open pinned paths.
+local function retry_packaged(version, arguments, first_error)
+	local unopened = first_error:find(PINNED .. "%S*: no such") or first_error:find(PINNED .. "%S*: permission denied")
+	local program, reason = packaged(version)
+	if not program and not unopened then return nil, first_error end
+	if not program then
+		return nil, ("etcdutl cannot open the paths in /proc that root uses in another user's directories. A wrapper must "
+			.. "not start a container or change the user, and %s; install the etcd-bootstrap package, or etcdutl itself")
+			:format(reason)
+	end
+	local output, message = execute(program, arguments)
+	if output or unopened or message == first_error then return output, message end
+	return nil, ("%s (the packaged etcdutl then reported: %s)"):format(first_error, message)
+end
+
+---(waits) Runs etcdutl on a database, and returns its standard output.
 ---@param path string  of the database
 ---@param arguments string[]
 ---@return string?, string?, Code?
@@ -84,15 +98,10 @@ function etcdutl.run(path, arguments)
 	local words = {}
 	for i, word in ipairs(arguments) do words[i] = word == path and pinned or word end
 	local output, message, code = execute(program, words)
-	if code == "spawn" and program == "etcdutl" and table.concat(words, " "):find(PINNED) then
-		local other, reason = packaged(version)
-		output = other and execute(other, words)
-		if not other and (message:find(PINNED .. "%S*: no such") or message:find(PINNED .. "%S*: permission denied")) then
-			message = ("%s. In another user's directories, a wrapper around etcdutl must not start a container or change "
-				.. "the user, and %s; install the etcd-bootstrap package, or etcdutl itself"):format(message, reason)
-		end
+	if message and code == "spawn" and program == "etcdutl" and table.concat(words, " "):find(PINNED) then
+		output, message = retry_packaged(version, words, message)
 	end
-	if output then return output end
+	if not message then return output end
 	return nil, message:gsub(PINNED, { [pinned] = path }), code
 end
 
