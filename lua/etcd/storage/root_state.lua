@@ -45,18 +45,18 @@ function root_state.directory(state_dir)
 	return state_dir
 end
 
----Creates that directory, and returns it. After a failure, returns the state directory and a message.
+---Creates that directory, and returns it. After a failure, returns the state directory.
 ---@param state_dir string
----@return string, string?
+---@return string
 function root_state.create(state_dir)
 	local directory = root_state.directory(state_dir)
 	if directory == state_dir then return state_dir end
-	local ok, message = fs.mkdir(directory, { mode = "0711" }) -- a wrapper may run etcd.previous as etcd's user
-	return ok and directory or state_dir, message
+	local ok = fs.mkdir(directory, { mode = "0711" }) -- a wrapper may run etcd.previous as etcd's user
+	return ok and directory or state_dir
 end
 
 -- Root's directory may not outlast a container, while the state directory's volume does. No mode protects a file there,
--- since Kubernetes' fsGroup changes it. But nobody can forge or change a link of root's. So the record is named after
+-- since Kubernetes' fsGroup changes it. But only root can make a link that root owns. So the record is named after
 -- its digest, and counts if such a link has that name as its target.
 local function volume_prefix(state_dir)
 	return ("root-%s."):format(root_state.directory(state_dir):match "[^/]*$")
@@ -87,8 +87,10 @@ local function write_on_volume(state_dir, record)
 	local name = volume_name(state_dir, text)
 	local path, link = state_dir .. "/" .. name, ("%s/%s.link"):format(state_dir, name)
 	fs.remove(link) -- after `chown -R`, it is no longer root's
-	return fs.write(path, text, { mode = "0600" }) and privilege.symlink(name, link) and fs.sync(state_dir)
-		and { [path] = true, [link] = true }
+	local ok, message = fs.write(path, text, { mode = "0600" })
+	if ok then ok, message = privilege.symlink(name, link) end
+	if ok then ok, message = fs.sync(state_dir) end
+	return ok and { [path] = true, [link] = true }, message
 end
 
 ---Returns the newest of root's records that no other user can have written, and its serial number.
@@ -112,12 +114,12 @@ end
 function root_state.write(state_dir, record)
 	record = tables.copy(record)
 	record.serial = select(2, root_state.read(state_dir)) + 1
-	local ok
-	local directory, message = root_state.create(state_dir)
-	if directory ~= state_dir then ok, message = state_file.write(directory .. RECORD, record) end
-	local lasts = ok and (fs.stat(directory) or {}).device == (fs.stat(state_dir, { follow = true }) or {}).device
-	local current = not lasts and write_on_volume(state_dir, record) or ok and {}
-	if not current then return nil, message or ("another user can change every parent of %s"):format(state_dir) end
+	local directory = root_state.create(state_dir)
+	local lasts = directory ~= state_dir and state_file.write(directory .. RECORD, record)
+		and (fs.stat(directory) or {}).device == (fs.stat(state_dir, { follow = true }) or {}).device
+	local current, message = {}, nil ---@type table?, string?
+	if not lasts then current, message = write_on_volume(state_dir, record) end
+	if not current then return nil, message end
 	for _, path in ipairs(list_volume(state_dir)) do
 		if not current[path] then fs.remove(path) end
 	end

@@ -163,7 +163,7 @@ local function store_copies(self)
 	if not text or text == self.copies_text or not self.copies_text and not next(self.copies) then return end
 	local _, message = root_state.write(self.dir, self.copies)
 	if message and not self.warned then
-		log.warn("cannot save root's own record of this start, so a fallback would not run as root: " .. message)
+		log.warn("cannot save root's own record of this start, so a fallback may not run as root: " .. message)
 	end
 	self.copies_text, self.warned = not message and text or self.copies_text, message
 end
