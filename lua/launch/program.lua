@@ -19,6 +19,7 @@ local guarded = require "util.guarded"
 local paths = later "util.paths"
 local sample_output = later "launch.sample_output"
 local trial = later "launch.trial"
+local user_switch = later "launch.user_switch"
 
 local program = {}
 
@@ -315,6 +316,7 @@ function program.become(argv, env, start)
 	leave_proxies_out(argv, env)
 	farewell.wait()
 	if start then return start(argv, env) end -- logs the command itself: during an upgrade it picks another binary
+	argv = user_switch.strip(argv)
 	log.info("starting " .. table.concat(argv, " "))
 	while true do
 		local started, why, code = proc.exec(argv, env)

@@ -3,6 +3,7 @@
 local log = require "core.log"
 local proc = require "core.proc"
 local task = require "core.task"
+local user_switch = require "launch.user_switch"
 
 local child = {}
 
@@ -16,6 +17,7 @@ local OURS = { "NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID" }
 ---@param env table<string, string|false>
 ---@return Child|nil, string?, Code?
 function child.start(argv, env)
+	argv = user_switch.strip(argv)
 	local o = table.move(argv, 1, #argv, 1, { kept = true, stdout = "memory", stderr = "memory", env = {} })
 	for name, value in pairs(env) do o.env[name] = value end
 	for _, name in ipairs(OURS) do o.env[name] = false end

@@ -88,6 +88,20 @@ describe("root, in the directories of etcd's user,", function()
 		assert.equal("4001\n", sh(w, "sort -u home/ran"))
 	end)
 
+	world.it("falls back as that user without the wrapper that changed to that user", function(w)
+		set_up(w)
+		w.policy.exec = ('{ "setpriv", "--reuid=4001", "--regid=4001", "--clear-groups", %q }'):format(w.root .. "/etcd")
+		kept.founded(w, "a")
+		w:must_put("a", "key", "value")
+		kept.stop_all(w, "a")
+		for verb, policy in pairs { supervise = TYPO, run = NO_PROGRAM } do
+			sh(w, "chown -R 4001:4001 home; rm -rf etcd-bootstrap.root")
+			w:boot("a", { verb = verb, policy = policy })
+			w:must_get("a", "key", "value")
+			w:stop "a"
+		end
+	end)
+
 	world.it("reuses only its own output if the template fails", function(w)
 		found(w)
 		local path = w.machines.a.output
