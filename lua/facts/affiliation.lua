@@ -19,7 +19,6 @@ local MAX_NAMES = 10 -- of which every subset is tried as the list of initial me
 ---@field peer_url string  at which it responds
 ---@field quorum boolean
 ---@field followed boolean?  hidden data may be one of its members, so etcd is started there, without peers
----@field tentative boolean?  it is known only from the last such start
 ---@field remembered boolean?  that address is from the state directory; otherwise it is an instance's secondary one
 
 ---@class Evidence  About a cluster that responds only at secondary addresses.

@@ -76,9 +76,9 @@ local function remember_membership(run, f, made)
 		own.cluster_id = f.unproven.cluster_id
 		return run.state:remember("tentative", not f.unproven.remembered and own or nil)
 	end
-	run.state:remember("tentative", nil)
 	run.state:remember("me", own)
 	if made.cluster_id then
+		run.state:remember("tentative", nil)
 		run.state:remember("members", { cluster_id = made.cluster_id, addresses = addresses(run, f, made) })
 		journals.note_start(run.state:journal(), f, made)
 	end

@@ -25,7 +25,7 @@ local multihomed = {}
 
 -- By state directory, which outlasts a supervisor's runs. `listed` has the members in the last pass's responses,
 -- `marked`, `initial` and `restored` those of the marker, the roll call and the backup, and `own` this node's, even
--- once it is removed. `rejected` and `undecided` are the last results of secondary.reject.
+-- once it is removed. `rejected` and `undecided` are the last results of secondary.reject, for the clusters `weighed`.
 local state_of = private(function() return { listed = {}, restored = {}, own = {}, rejected = {} } end)
 
 ---Returns whether any instance has other addresses.
@@ -170,7 +170,9 @@ function multihomed.search(run, f)
 		for _, probe in pairs(part) do probes[probe.peer_url] = tables.copy(probe) end
 	end
 	state.rejected, state.undecided = secondary.reject(run, f, probes, function() return past_of(run, f.data_dir) end)
+	state.weighed = {}
 	for _, probe in pairs(probes) do
+		if probe.cluster_id then state.weighed[probe.cluster_id] = true end
 		local rejected = state.rejected[probe.cluster_id]
 		local members = (not rejected or rejected.followed) and probe.members or {}
 		table.move(members, 1, #members, #listed + 1, listed)
@@ -180,6 +182,15 @@ function multihomed.search(run, f)
 	state.initial = f.founding and not listed[1] and bootstrap_addresses.find(run, f, probes) or nil
 	state.listed, state.marked = listed, f.marker and f.marker.list or state.marked
 	return multihomed.apply(run, f.inventory, f.data_dir)
+end
+
+---Returns whether the last search saw every cluster that responds. One that has come up since may be a neighbour's.
+---@param run Run
+---@param probes table<string, Probe>
+---@return boolean
+function multihomed.has_weighed(run, probes)
+	local weighed = state_of(run.state).weighed
+	return not tables.any(probes, function(probe) return probe.cluster_id and not weighed[probe.cluster_id] end)
 end
 
 ---Returns the cluster at secondary addresses that keeps this node from joining or bootstrapping.

@@ -107,7 +107,8 @@ local function update_journal(run, f)
 		journal.forget_foreign(record, f.clusters[1])
 	elseif #f.clusters ~= 1 or f.clusters[1].id ~= memory.doubted then
 		journal.note_timers(record, f, { now = task.time(), clock = task.now() }, responses_of(run.state))
-		if not (f.cluster and multihomed.unproven(run, f)) then journal.note_seen(record, f) end
+		local found = multihomed.unproven(run, f)
+		if not (found and tables.find(f.clusters, "id", found.cluster_id)) then journal.note_seen(record, f) end
 	end
 end
 
@@ -250,10 +251,11 @@ local function gather(run, f, asking)
 	f.me, f.inventory, f.inventory_why = identify(run, f.data_dir, asking)
 	assume_identity(run, f)
 	ask(run, f)
-	if multihomed.search(run, f) then
+	while multihomed.search(run, f) do
 		f.me = me.of(run, f.inventory, f.data_dir)
 		assume_identity(run, f)
 		ask(run, f)
+		if multihomed.has_weighed(run, f.probes) then break end
 	end
 	probes.doubt(run, f.probes, f.data_dir) -- needs the reading from before the probes: a later one may be ahead of them
 	if f.data_dir.state == "member" then removal.verify(run, f.probes, f.data_dir) end
@@ -331,7 +333,7 @@ local function full_pass(run, f, asking)
 	record(run, f)
 	f.clock = task.now()
 	if empty then observe_backups(run, f) end -- last, because a cluster that was just recorded counts as a previous one
-	if f.unproven and f.unproven.tentative then tentative.assume_member(f) end
+	tentative.assume_member(run, f)
 end
 
 -- (waits) Returns the facts of a quick pass if that suffices for a restart, and otherwise those of a full pass.

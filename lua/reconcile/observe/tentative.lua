@@ -3,6 +3,9 @@
 --
 -- Invariant: it leads to nothing but another start without peers, and is no evidence that the cluster is this node's.
 -- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local identity = require "facts.identity"
+local net = require "core.net"
 local tables = require "util.tables"
 
 local tentative = {}
@@ -16,25 +19,38 @@ local tentative = {}
 ---@return Tentative?, User?
 function tentative.recall(run, data)
 	if data.state ~= "hidden" then return nil end
-	return run.state:recall "tentative"
+	local cidr, last, author = run.policy.etcd.address, run.state:recall "tentative"
+	if last and type(cidr) == "string" and cidr:find "/" and not net.inside(last.address or "", cidr) then return nil end
+	return last, author
 end
 
----Returns the cluster of that start, if this node still has the same address and this pass has nothing to judge it by.
+-- Returns that start if this node still has its address, and this pass has nothing to judge the cluster by.
+local function repeatable(run, f)
+	local last = tentative.recall(run, f.data_dir)
+	return last and last.address == f.me.address and not (f.inventory and f.clusters[1]) and last or nil
+end
+
+---Returns the cluster of a start that is being repeated, unless the policy has since chosen that address.
 ---@param run Run
 ---@param f Facts
 ---@return Unproven?
 function tentative.unproven(run, f)
-	local last = tentative.recall(run, f.data_dir)
-	if not last or last.address ~= f.me.address or f.inventory and f.clusters[1] then return nil end
-	return { cluster_id = last.cluster_id, peer_url = f.me.peer_urls[1], quorum = f.cluster ~= nil, tentative = true }
+	local last, mine, url = repeatable(run, f), clusters.myself(f.inventory), f.me.peer_urls[1]
+	if not last or mine and (identity.variants(run.policy, f.inventory, mine)[1] or mine).peer_url == url then
+		return nil
+	end
+	return { cluster_id = (f.clusters[1] or {}).id or last.cluster_id, peer_url = url, quorum = f.cluster ~= nil }
 end
 
----Shows this node to the policy and the safety gate as a former member. The stored journal stays as it is.
----@param f Facts  whose `unproven` is from `tentative.unproven`
-function tentative.assume_member(f)
+---If the start can be repeated, shows this node to the policy and the safety gate as a former member. The stored
+---journal stays as it is.
+---@param run Run
+---@param f Facts
+function tentative.assume_member(run, f)
+	local last = repeatable(run, f)
+	if not last then return end
 	f.journal = tables.copy(f.journal)
-	f.journal.clusters = tables.copy(f.journal.clusters)
-	table.insert(f.journal.clusters, f.unproven.cluster_id)
+	f.journal.clusters = { last.cluster_id, table.unpack(f.journal.clusters) }
 end
 
 return tentative

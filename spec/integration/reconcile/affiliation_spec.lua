@@ -111,6 +111,12 @@ busted.describe("beside a neighbour on the second addresses", function()
 		local options = { etcd = { data_dir = "false" }, policy = { state_dir = ("%q"):format(w.root .. "/state"),
 			exec = ("{ %q, '--data-dir=%s/empty' }"):format(world.etcd, w.root) } }
 		assert.not_equal(0, w:boot("c", options):exit())
+		for name in each "a2 b2" do w:pause(name) end
+		local run = w:boot("c", options)
+		run:says("using the address", 30) -- the neighbour responds again between two rounds of probes
+		for name in each "a2 b2" do w:resume(name) end
+		assert.not_equal(0, run:exit())
+		assert.equal("c=" .. w:peer "c2", w:env "c".ETCD_INITIAL_CLUSTER)
 		assert_waits(w, "c", AMBIGUOUS, { policy = { state_dir = options.policy.state_dir } })
 		world.invariant(assert.equal, before, member_ids(w, "a2"))
 		for name in each "c a2 b2" do w:kill(name) end
@@ -208,15 +214,16 @@ busted.describe("a cluster on the second addresses", function()
 		local function boot(name, options)
 			return w:boot(name, { etcd = { data_dir = "false", address = options.address }, policy = {
 				state_dir = ("%q"):format(w.root .. "/state-" .. name), discover = options.discover,
-				exec = ("{ %q, '--data-dir=%s' }"):format(world.etcd, w:machine(name .. "2").data) } })
+				exec = ("{ %q, '--data-dir=%s' }"):format(world.etcd, w:machine(name .. "2").data) }, options.flag })
 		end
 		for name in each "a b c" do
 			w:kill(name .. "2")
 			boot(name, {})
 			w:must_get(name .. "2", "network", "second")
 		end
+		local chosen = { address = ('"%s/24"'):format(w:address "a2":gsub("%d+$", "0")) }
 		for _, options in ipairs { {}, { discover = "function() return nil, 'down' end" },
-			{ address = ('"%s/24"'):format(w:address "a2":gsub("%d+$", "0")) } } do
+			{ flag = "--override=foreign-cluster" }, chosen, chosen } do
 			for name in each "a b c" do w:kill(name) end
 			for name in each "a b c" do boot(name, options) end
 			for name in each "a2 b2 c2" do w:must_get(name, "network", "second") end
