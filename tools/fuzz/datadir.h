@@ -128,6 +128,7 @@ static void preload(lua_State *L)
 	luaL_requiref(L, "core.json", luaopen_core_json, 0);
 	luaL_requiref(L, "core.wal", luaopen_core_wal, 0);
 	lua_pop(L, 2);
+	MUST(luaL_dostring(L, "package.loaded['core.privilege'] = { open = io.open }") == LUA_OK);
 }
 
 /* The state with the function of that name, of that module, on its stack. */
