@@ -10,6 +10,9 @@ describe("user_switch.strip", function()
 		["setpriv --reuid=sh --regid sh --inh-caps -all --clear-groups /bin/true --flag"] = "/bin/true --flag",
 		["nice -n 5 /usr/sbin/gosu sh env A=1 true"] = "nice -n 5 env A=1 true",
 		["runuser -u sh -- sh -c true"] = "sh -c true",
+		["sudo -Eu sh GOGC=50 true"] = "env GOGC=50 true",
+		["chroot --userspec=sh / true"] = "true",
+		["chroot --userspec=sh /srv true"] = "chroot --userspec=sh /srv true",
 		["ip netns exec blue true"] = "ip netns exec blue true",
 		["sudo -E -u sh /missing"] = "sudo -E -u sh /missing",
 	} do
