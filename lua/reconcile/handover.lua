@@ -77,8 +77,9 @@ local function remember_membership(run, f, made)
 		return run.state:remember("tentative", not f.unproven.remembered and own or nil)
 	end
 	run.state:remember("me", own)
+	local moved = (run.state:recall "tentative" or {}).address ~= me.address
+	if made.cluster_id or moved then run.state:remember("tentative", nil) end
 	if made.cluster_id then
-		run.state:remember("tentative", nil)
 		run.state:remember("members", { cluster_id = made.cluster_id, addresses = addresses(run, f, made) })
 		journals.note_start(run.state:journal(), f, made)
 	end

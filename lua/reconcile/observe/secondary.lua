@@ -9,6 +9,7 @@ local gate = require "core.gate"
 local identity = require "facts.identity"
 local journal = require "facts.journal"
 local lazy = require "util.lazy"
+local locator = require "launch.locator"
 local log = require "core.log"
 local private = require "util.private"
 local probing = require "standing.probing"
@@ -175,6 +176,13 @@ local function ignore(run, seen, why)
 		.. "`etcd.address` to the CIDR of its network"):format(etcd.hex(seen.id), seen.probes[1].peer_url, why))
 end
 
+-- A directory that is unusable now can count as empty later in the pass: its volume may be mounted, and the locator's
+-- guard does not apply at another address.
+local function may_join(run, data)
+	if data.state == "empty" or data.state == "hidden" then return true end
+	return data.state ~= "member" and (run.acts or locator.obstacle(run) ~= nil)
+end
+
 ---(waits) Returns the clusters whose addresses this node must not follow, and one of them that may yet be its own.
 ---A node that cannot join follows every cluster that is not a neighbour's.
 ---@param run Run
@@ -185,8 +193,7 @@ end
 ---@return Unproven? undecided
 function secondary.reject(run, f, probes, past)
 	local places, rejected, undecided = places_of(run.policy, f.inventory), {}, nil
-	local needs_proof = f.me and (f.data_dir.state == "empty" or f.data_dir.state == "hidden")
-		and not run.overrides["foreign-cluster"]
+	local needs_proof = f.me and may_join(run, f.data_dir) and not run.overrides["foreign-cluster"]
 	for _, seen in ipairs(sightings(probes, places)) do
 		local verdict, why = "own", nil
 		if not seen.primary then verdict, why = affiliation.weigh(evidence(run, f, seen, places, past())) end

@@ -103,6 +103,19 @@ busted.describe("beside a neighbour on the second addresses", function()
 		end)
 	end
 
+	it("a node with a wrong etcd.data_dir names its data, and leaves the neighbour alone", function(w)
+		w.etcd.token = false
+		w:founded "a b c"
+		for name in each "a b c" do w:kill(name) end
+		local before = second_cluster(w, {})
+		w:kill "c2"
+		w:must_put("a2", "key", "value")
+		local options = { etcd = { data_dir = ("%q"):format(w.root .. "/typo") } }
+		assert.matches("where its data is intact", output(w, "c", "plan", options))
+		w:boot("c", options):says("where its data is intact", 10)
+		world.invariant(assert.equal, before, member_ids(w, "a2"))
+	end)
+
 	it("a start that hidden data has tried there is no evidence, and etcd.address ends it", function(w)
 		w.etcd.token = false
 		local before = second_cluster(w, {})
