@@ -9,13 +9,17 @@ local tables = require "util.tables"
 local user_switch = {}
 
 local WRAPPERS = tables.set "gosu runuser s6-setuidgid setpriv setuidgid su-exec sudo"
-local BEFORE_ACCOUNT = tables.set "gosu s6-setuidgid setuidgid su-exec --user --group --groups --reuid --regid"
+local BEFORE_ACCOUNT = tables.set [[gosu s6-setuidgid setuidgid su-exec
+	--user --userspec --group --groups --reuid --regid]]
 
 local function basename(word)
 	return word:match "[^/]*$"
 end
 
 local function is_wrapper(argv, i)
+	if basename(argv[i]) == "chpst" then -- its other options may supply etcd's variables
+		return argv[i + 1] == "-u" and not (argv[i + 3] or ""):find "^%-"
+	end
 	return WRAPPERS[basename(argv[i])] or basename(argv[i]) == "chroot" and tables.contains(argv, "/")
 end
 

@@ -13,6 +13,9 @@ describe("user_switch.strip", function()
 		["sudo -Eu sh GOGC=50 true"] = "env GOGC=50 true",
 		["chroot --userspec=sh / true"] = "true",
 		["chroot --userspec=sh /srv true"] = "chroot --userspec=sh /srv true",
+		["chroot --userspec sh / true"] = "true",
+		["chpst -u sh true"] = "true",
+		["chpst -u sh -e /etc true"] = "chpst -u sh -e /etc true",
 		["ip netns exec blue true"] = "ip netns exec blue true",
 		["sudo -E -u sh /missing"] = "sudo -E -u sh /missing",
 	} do
