@@ -72,7 +72,8 @@ end
 
 -- (waits) A wrapper on PATH that starts a container or changes the user cannot open pinned paths.
 local function retry_packaged(version, arguments, first_error)
-	local unopened = first_error:find(PINNED .. "%S*: no such") or first_error:find(PINNED .. "%S*: permission denied")
+	local unopened = first_error:find(PINNED .. "%S*: no such") -- external text: etcdutl
+		or first_error:find(PINNED .. "%S*: permission denied") -- external text: etcdutl
 	local program, reason = packaged(version)
 	if not program and not unopened then return nil, first_error end
 	if not program then
@@ -102,7 +103,7 @@ function etcdutl.run(path, arguments)
 		output, message = retry_packaged(version, words, message)
 	end
 	if not message then return output end
-	return nil, message:gsub(PINNED, { [pinned] = path }), code
+	return nil, message:gsub(PINNED, { [pinned] = path }), code -- external text: etcdutl
 end
 
 ---(waits) Logs a warning if the policy takes backups that this node could not restore.
