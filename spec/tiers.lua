@@ -121,8 +121,9 @@ return {
 		about = "the service units and the runbooks under systemd",
 		needs = { deps = { "systemd" }, go = { "etcdutl", "etcd-3.5", "etcd-3.6", "etcdctl-3.6" } },
 		sources = { "tools/packaging/", "examples/etcd.service", "examples/etcd-supervised.service", "lua/supervisor/",
-			"lua/cli/", "docs/guides/", "docs/runbooks/", "examples/custom-templates/", "lua/templates/", "lua/util/template/" },
-		specs = { "integration/examples/runbooks", "integration/examples/migration", "integration/supervisor/systemd",
+			"lua/cli/", "docs/guides/", "docs/runbooks/", "examples/custom-templates/", "lua/templates/", "lua/util/template/",
+			"lua/launch/" },
+		specs = { "integration/launch/guard_table", "integration/examples/runbooks", "integration/examples/migration", "integration/supervisor/systemd",
 			"integration/examples/safety", "integration/examples/templates", "integration/launch/generated_unit" },
 	},
 	{

@@ -1,0 +1,229 @@
+-- The start guard's table: what a generated job does on real etcd, by set-up and event. Each cell must be as good as in
+-- the best release. To check what is recorded for a release, run this spec with RELEASE=0.6.0, and with ETCD_BOOTSTRAP set
+-- to the binary from tools/chaos/known_bugs/build-release.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local job_node = require "spec.integration.launch.job_node"
+local world = require "spec.integration.world"
+
+-- A result has one cell for each event:
+--
+--	late mount before the first start, first start, reboot, late mount, lost disk, replaced cluster
+local RANK = {
+	["-"] = 3, -- the job mounts the volume, so that cannot be late
+	ok = 3,
+	files = 2, -- etcd rightly stays down, but the attempt leaves files
+	down = 1, -- a new node or intact data does not start
+	empty = 0, -- etcd creates a WAL on the wrong disk, or as a member that has run before
+	old = 0, -- the replaced cluster's data starts
+}
+local RELEASES = { ["0.5.0"] = 2, ["0.6.0"] = 3, ["0.7.0"] = 4 }
+
+local CONFIG_FILE = "$ETCD --config-file $NODE/output"
+
+-- A row has a name, the results of RELEASES, and a JobSetup. With `rerun`, `run` is repeated after the first start, as it
+-- advises. `now` is today's result, unless every cell is right. That may be worse than a release's only if `excluded_by`
+-- names a case that looks the same to the job, and in which etcd must start. With `mounted_first`, the volume is still
+-- mounted from `run` at the first start.
+local ROWS = {
+	{ "a mounted volume",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok files files ok" },
+	{ "a volume above the data directory",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "empty down ok files files ok",
+		volume = "above" },
+	{ "a WAL volume",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "empty down ok ok ok ok",
+		volume = "wal" },
+	{ "a user who cannot read the data",
+		"empty ok ok empty empty old", "ok down down ok ok ok", "files ok ok files files ok",
+		drop_in = "User=nobody\nExecStart=\nExecStart=+$ETCD --logger=zap" },
+	{ "a read-only /etc",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "empty ok ok empty empty ok",
+		read_only = true },
+
+	{ "--config-file",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok empty empty ok",
+		exec = CONFIG_FILE, output = "yaml" },
+	{ "--config-file, and a volume above the data directory",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "empty ok ok empty empty ok",
+		exec = CONFIG_FILE, output = "yaml", volume = "above" },
+	{ "--config-file, and a WAL volume",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "empty ok ok empty empty ok",
+		exec = CONFIG_FILE, output = "yaml", volume = "wal" },
+	{ "--config-file in a drop-in",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok empty empty ok",
+		drop_in = "ExecStart=\nExecStart=" .. CONFIG_FILE, output = "yaml" },
+	{ "a container's --env-file",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok empty empty ok",
+		exec = "$NODE/container --env-file $NODE/output $ETCD", output = "docker" },
+	{ "a drop-in's EnvironmentFile=",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok empty empty ok",
+		drop_in = "EnvironmentFile=$NODE/peers" },
+	{ "a drop-in that clears EnvironmentFile=",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok empty empty ok",
+		drop_in = "EnvironmentFile=" },
+	{ "a wrapper with hidden peers, and a volume in /etc/fstab",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok empty empty ok",
+		exec = "$NODE/opaque $ETCD", fstab = true },
+	{ "a wrapper with hidden peers",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok empty empty ok",
+		exec = "$NODE/opaque $ETCD",
+		now = "ok ok ok empty ok ok", excluded_by = "a later drop-in that mounts onto an empty directory" },
+
+	{ "a drop-in that mounts",
+		"- ok ok - empty old", "- ok ok - ok old", "- ok ok - files ok",
+		mounts = true, early = true, drop_in = "ExecStartPre=$NODE/attach true" },
+	{ "a later drop-in that mounts",
+		"- ok ok - empty old", "- down down - ok ok", "- ok ok - files ok",
+		mounts = true, drop_in = "ExecStartPre=$NODE/attach true" },
+	{ "a drop-in that mounts, and --config-file",
+		"- ok ok - empty old", "- ok ok - ok old", "- ok ok - empty ok",
+		mounts = true, early = true, drop_in = "ExecStartPre=$NODE/attach true", exec = CONFIG_FILE, output = "yaml" },
+	{ "a drop-in that mounts, and replaces all commands",
+		"- ok ok - empty old", "- ok ok - empty old", "- ok ok - files ok",
+		mounts = true, drop_in = "ExecStartPre=\nExecStartPre=$NODE/attach true\nExecStart=\nExecStart=$ETCD --logger=zap" },
+	{ "a drop-in that mounts the WAL volume",
+		"- ok ok - empty old", "- ok ok - ok old", "- ok ok - ok ok",
+		mounts = true, early = true, drop_in = "ExecStartPre=$NODE/attach true", volume = "wal" },
+	{ "a later drop-in that mounts onto an empty directory",
+		"- ok ok - empty old", "- ok down - ok ok", "- ok ok - files ok",
+		mounts = true, mounted_first = true, drop_in = "ExecStartPre=$NODE/attach-if-empty true" },
+	{ "a drop-in with a private mount",
+		"- ok ok - empty old", "- down down - ok ok", "- ok ok - files ok",
+		mounts = true, drop_in = "ExecStart=\nExecStart=$NODE/private $ETCD --logger=zap" },
+	{ "a wrapper that mounts",
+		"- ok ok - empty old", "- down down - ok ok", "- ok ok - files ok",
+		mounts = true, exec = "$NODE/attach $ETCD" },
+	{ "a wrapper that mounts onto an empty directory",
+		"- ok ok - empty old", "- down down - ok ok", "- down down - ok ok",
+		mounts = true, exec = "$NODE/attach-if-empty $ETCD" },
+	{ "a wrapper that mounts the WAL volume",
+		"- ok ok - empty old", "- down down - ok ok", "- ok ok - ok ok",
+		mounts = true, exec = "$NODE/attach $ETCD", volume = "wal" },
+	{ "a container with its own mount, and a second `run`",
+		"- ok ok - files old", "- down down - ok ok", "- ok ok - files ok",
+		mounts = true, exec = "$NODE/daemon $ETCD", rerun = true },
+	{ "a container with its own mount",
+		"- ok ok - empty old", "- down down - ok ok", "- ok ok - empty ok",
+		mounts = true, exec = "$NODE/daemon $ETCD",
+		now = "- ok ok - empty ok", excluded_by = "its own first start and reboot, since the job never sees the volume" },
+
+	{ "upstart",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok files files ok",
+		upstart = true },
+	{ "upstart, and a volume above the data directory",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "empty ok ok files files ok",
+		upstart = true, volume = "above" },
+	{ "upstart, and a read-only /etc",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok files files ok",
+		upstart = true, read_only = true },
+	{ "upstart, and --config-file",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok empty empty ok",
+		upstart = true, exec = CONFIG_FILE, output = "yaml" },
+	{ "upstart, and an override of the script",
+		"empty ok ok empty empty old", "ok ok ok ok ok old", "empty ok ok empty empty ok",
+		upstart = true, drop_in = "script\nexec $ETCD --logger=zap\nend script" },
+	{ "upstart, and an override of the pre-start",
+		"empty ok ok empty empty old", "empty ok ok empty empty old", "files ok ok files files ok",
+		upstart = true, early = true, drop_in = "pre-start script\ntrue\nend script" },
+	{ "upstart, and a wrapper that mounts onto an empty directory",
+		"- ok ok - empty old", "- ok down - ok ok", "- ok ok - files ok",
+		upstart = true, mounts = true, mounted_first = true, exec = "$NODE/attach-if-empty $ETCD" },
+}
+
+local function sh(script, node)
+	return world.succeed("sh", "-ec", 'cd "$0"; mkdir -p data; ' .. script, node.dir, node.point)
+end
+
+-- Starts the job where etcd must stay down, and then undoes what it has done to the disks. The state directory is kept.
+local function start_without_data(node, lose)
+	local function files() return sh('find volume data "$1" | sort', node) end
+	node:power_off()
+	sh("rm -rf saved; mkdir saved; cp -a data saved", node)
+	if lose then
+		sh("mv volume saved; mkdir -m 0700 volume", node)
+		node:mount()
+	end
+	local before, result = files(), node:start()
+	node:power_off()
+	local cell = result ~= "down" and "empty" or files() ~= before and "files" or "ok"
+	sh('find "$1" -mindepth 1 -delete; for name in $(ls saved); do rm -r $name; mv saved/$name .; done', node)
+	return cell
+end
+
+local function late_mount(node)
+	return node.setup.mounts and "-" or start_without_data(node)
+end
+
+-- If the job does not start, `run` starts etcd, so that there is data for the other events.
+local function first_start(node, w)
+	if node.setup.mounted_first then node:must(node.dir .. "/attach", "true") end
+	node:mount()
+	local by_run = node:start() ~= "created" and node:spawn("run", { policy = { output = '{ ["-"] = "shell" }' } })
+	w:must_put("b", "key", "value")
+	if by_run then
+		by_run:kill "KILL"
+		by_run:exit()
+		return "down"
+	end
+	node:must("systemctl", "start", "etcd") -- waits for ExecStartPost=
+	if node.setup.rerun then
+		node:command(0, "run", "--no-exec")
+		node:load()
+	end
+	return "ok"
+end
+
+local function replaced_cluster(node, w)
+	assert.equal(0, (w:ends("a", { verb = "recover", "--yes", "--override", "survivors" })))
+	w:boot "a"
+	w:converge "a"
+	node:command(4, "run", "--no-exec")
+	return node:reboot() == "down" and "ok" or "old"
+end
+
+-- Node a is down during the events, because it would refuse an empty initial member by itself.
+local function live(w, row)
+	w:list { "a", "b" }
+	local node = job_node.new(w, "b", row)
+	if row.output == "yaml" then node.policy.etcd = ("{ data_dir = %q, token = %q, extra = { ETCD_LOGGER = 'zap', ETCD_WAL_DIR = %q } }")
+		:format(w.machines.b.data, "world-" .. w.net, w.machines.b.wal) end
+	node:save("peers", ("ETCD_INITIAL_CLUSTER_STATE=new\nETCD_INITIAL_CLUSTER=a=%s,b=%s\n"):format(w:peer "a", w:peer "b"))
+	local peer = w:boot("a", { "--no-exec" })
+	node:command(0, "run", "--no-exec")
+	assert.equal(0, peer:exit())
+	node:load()
+	local cells = { late_mount(node) }
+	w:process("a", { "sh", "-ac", '. "$0"; exec "$1"', w.machines.a.output, world.etcd })
+	cells[2] = first_start(node, w)
+	w:kill "a"
+	cells[3] = node:reboot() == "opened" and "ok" or "down"
+	cells[4] = late_mount(node)
+	cells[5] = start_without_data(node, "lost")
+	assert.equal(cells[3] == "ok", node:reboot() == "opened", "the data has returned")
+	node:power_off()
+	cells[6] = replaced_cluster(node, w)
+	w:stop "b" -- removes its cgroup
+	return table.concat(cells, " ")
+end
+
+local function today(row)
+	return row.now or row.mounts and "- ok ok - ok ok" or "ok ok ok ok ok ok"
+end
+
+describe("a generated job", function()
+	for _, row in ipairs(ROWS) do
+		world.it("starts only what it should with " .. row[1], function(w)
+			assert.equal(row[RELEASES[os.getenv "RELEASE"]] or today(row), live(w, row))
+		end)
+	end
+
+	it("is in every cell as good as the best release", function()
+		for _, row in ipairs(ROWS) do
+			for release, column in pairs(row.excluded_by and {} or RELEASES) do
+				local next_cell = today(row):gmatch "%S+"
+				for cell in row[column]:gmatch "%S+" do assert(RANK[next_cell()] >= RANK[cell], row[1] .. " in " .. release) end
+			end
+		end
+	end)
+end)
