@@ -32,7 +32,7 @@ LDLIBS      = $(CJSON_LIBS) $(shell pkg-config --libs $(PKGS)) $(CRYPT_LIBS) -lm
 override BUILD := $(patsubst $(CURDIR)/%,%,$(abspath $(BUILD)))
 
 BIN     = $(BUILD)/etcd-bootstrap
-MODULES = $(shell find lua -name '*.lua' | LC_ALL=C sort) $(BUNDLED)
+MODULES = $(shell find lua -name '*.lua' -o -name '*.sh' | LC_ALL=C sort) $(BUNDLED)
 SOURCES = $(wildcard src/*.c src/*/*.c)
 OBJECTS = $(patsubst src/%.c,$(BUILD)/%.o,$(SOURCES)) $(BUILD)/embed.o
 SANITIZE = -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer

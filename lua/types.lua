@@ -500,6 +500,15 @@ function Permit:take(action) end
 ---@field wal_dir string?      the separate WAL directory, from etcd.extra, exec or the environment
 ---@field claimed number?      when the claim was written, if the first start of this member is left to an output
 ---@field drop_ins table<string, string[]>?  for an output named *.service, the commands of its drop-ins by key
+---@field job JobContext?      for an output with a start guard
+
+---@class JobContext           what `run` has found out about a generated job's node
+---@field volume string?       the mount point of the volume that holds the WAL
+---@field plain_directory boolean?  the data directory is no symbolic link
+---@field in_fstab boolean?    that volume is mounted at boot
+---@field pre_start boolean?   a drop-in or an override has a command that runs before etcd
+---@field own_peers boolean?   etcd may get its peers from elsewhere than the guard's variables
+---@field needs_no_fence boolean?  the job may provide the data in a way that a fence would defeat
 
 ---@class Want                 what a registrar is to make known
 ---@field cluster_id Id        of the cluster with quorum

@@ -99,6 +99,7 @@ local rows = {}
 for i, path in ipairs(files) do
 	local name = path:match "^lua/.*" or path:match ".*/(lua/.*)" -- the static build adds files from outside the tree
 	local source = read(path)
+	if path:find "%.sh$" then source = ("return %q"):format(source) end -- a module whose value is the script's text
 	local code = string.dump(assert(load(source, "@" .. name, "t")))
 	if not EDITABLE[path:match "^lua/(%l+)/"] and not ANNOTATIONS[path] and not for_editors(path) then
 		source = BYTECODE_ONLY and "error 'incompatible bytecode'" or lean(source, "@" .. name, code)
@@ -106,7 +107,7 @@ for i, path in ipairs(files) do
 	code = unnamed(code)
 	print_array("source_" .. i, source)
 	print_array("code_" .. i, code)
-	local module = ANNOTATIONS[path] or name:match "^lua/(.*)%.lua$":gsub("/", ".")
+	local module = ANNOTATIONS[path] or name:match "^lua/(.*)%.%l+$":gsub("/", ".")
 	rows[i] = ('\t{ %d, "%s", "@%s", source_%d, %d, code_%d, %d },'):format(#module, module, name, i, #source, i, #code)
 end
 print "const struct embedded embedded[] = {"

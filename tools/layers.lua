@@ -64,10 +64,10 @@ end
 ---@type table<string, {path: string, code: string, requires: string[]}>
 local modules = {}
 local sorted = {}
-for path in assert(io.popen "find lua -name '*.lua' | LC_ALL=C sort"):lines() do
+for path in assert(io.popen "find lua -name '*.lua' -o -name '*.sh' | LC_ALL=C sort"):lines() do
 	if not ANNOTATIONS[path] then
-		local name = path:match "^lua/(.*)%.lua$":gsub("/", ".")
-		local code = code_of(path)
+		local name = path:match "^lua/(.*)%.%l+$":gsub("/", ".")
+		local code = path:find "%.lua$" and code_of(path) or ""
 		modules[name], sorted[#sorted + 1] = { path = path, code = code, requires = requires_of(code) }, name
 	end
 end

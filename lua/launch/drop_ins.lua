@@ -20,13 +20,23 @@ local function find(path)
 	return found
 end
 
+---Returns the texts of a unit's drop-ins in order, without comments and line continuations.
+---@param path string  of the unit file
+---@return string[]
+function drop_ins.texts(path)
+	local texts, files = {}, find(path)
+	for i, name in ipairs(check.sorted(files)) do
+		texts[i] = (fs.read(files[name]) or ""):gsub("\n[ \t]*[#;][^\n]*", ""):gsub("\\\r?\n", " ")
+	end
+	return texts
+end
+
 ---Returns the commands that a unit's drop-ins assign, by key, such as ExecStartPre. Unreadable files are skipped.
 ---@param path string  of the unit file
 ---@return table<string, string[]>
 function drop_ins.commands(path)
-	local commands, files = {}, find(path)
-	for _, name in ipairs(check.sorted(files)) do
-		local text = (fs.read(files[name]) or ""):gsub("\n[ \t]*[#;][^\n]*", ""):gsub("\\\r?\n", " ")
+	local commands = {}
+	for _, text in ipairs(drop_ins.texts(path)) do
 		for key, value in text:gmatch "[\r\n][ \t]*(Exec%a+)[ \t]*=[ \t]*([^\r\n]*)" do
 			commands[key] = value ~= "" and commands[key] or {} -- an empty value clears the list
 			if value ~= "" then table.insert(commands[key], value) end

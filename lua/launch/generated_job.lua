@@ -9,7 +9,6 @@ local lazy = require "util.lazy"
 local log = require "core.log"
 local tables = require "util.tables"
 local drop_ins = lazy "launch.drop_ins"
-local program = lazy "launch.program"
 local sample_output = lazy "launch.sample_output"
 
 local generated_job = {}
@@ -38,6 +37,10 @@ local function intermediary(command, texts)
 	return not is_etcd_itself(command) and command or nil
 end
 
+local function clears_environment(drop_in)
+	return (drop_in .. "\n"):find "\n%s*Environment%s*=[ \t\r]*\n"
+end
+
 ---Logs what the start guard cannot cover in the outputs that were just written.
 ---@param run Run
 ---@param config Config
@@ -49,12 +52,15 @@ function generated_job.report_unguarded(run, config, texts)
 	end
 	if not run.place.path and sample_output.has_job(run.policy) then warn "the policy sets etcd.data_dir = false" end
 	if not tables.any(texts, guard.has_script) then return end
-	local argv = config.exec or { "etcd" }
-	if program.config_file(argv, config.env) then return warn "etcd reads its peers from a configuration file" end
-	local wrapper = intermediary(argv[1], texts)
+	for path, text in pairs(texts) do
+		if text:find "START_GUARD=" and tables.any(drop_ins.texts(path), clears_environment) then
+			return warn "a drop-in clears Environment=, which holds the guard"
+		end
+	end
+	local wrapper = intermediary((config.exec or { "etcd" })[1], texts)
 	if not wrapper then return end
-	log.info(("the generated job is unguarded against a lost disk unless %s passes the job's ETCD_INITIAL_CLUSTER and "
-		.. "ETCD_INITIAL_CLUSTER_STATE on to etcd"):format(wrapper))
+	log.info(("if %s mounts etcd's volume or maps it from another path, the generated job is unguarded against a lost "
+		.. "disk unless etcd reads the job's ETCD_INITIAL_CLUSTER and ETCD_INITIAL_CLUSTER_STATE"):format(wrapper))
 	if not config.claimed then return end
 	log.warn(("the job may not see %s as etcd does, and is then unguarded against a lost disk. To rule that out, repeat "
 		.. "this command once etcd has started, and %s"):format(run.place.wal, LOAD))
@@ -64,7 +70,7 @@ end
 ---@param run Run
 ---@param f Facts  with a successor
 function generated_job.fence(run, f)
-	if f.data_dir.state ~= "member" or fence.find(run.place) or not exists(run) then return end
+	if f.data_dir.state ~= "member" or fence.is_lasting(run.place) or not exists(run) then return end
 	local ok, message = fence.create(run.place, ("etcd-bootstrap keeps etcd from starting with this file, because cluster "
 		.. "%s was replaced by cluster %s. `etcd-bootstrap run` names the next step, and removes the file when it is safe")
 		:format(etcd.hex(f.data_dir.cluster_id), etcd.hex(f.successor.id)))

@@ -5,6 +5,8 @@ local later = require "util.lazy"
 local drop_ins = later "launch.drop_ins"
 local files = later "launch.files"
 local fs = require "core.fs"
+local guard = require "util.template.guard"
+local job_context = later "launch.job_context"
 local log = require "core.log"
 local metrics_port = later "launch.metrics_port"
 local tables = require "util.tables"
@@ -33,12 +35,17 @@ end
 
 local MAX_FILE = 16 << 20 -- bytes; the next run could not read a larger file back
 
-local function render(spec, config)
+local function render(spec, config, specs)
 	if spec.path:find "%.service$" then
 		config = tables.copy(config)
 		config.drop_ins = drop_ins.commands(spec.path)
 	end
 	local text, why, code = template.render(spec.template, config)
+	if guard.has_script(text) and config.env.ETCD_DATA_DIR then
+		config = tables.copy(config)
+		config.job = job_context.inspect(config, spec.path, specs)
+		text, why, code = template.render(spec.template, config)
+	end
 	if text and spec.path ~= "-" and #text > MAX_FILE then
 		why = ("the template produced %d bytes, but the limit for an output file is %d bytes"):format(
 			#text, MAX_FILE)
@@ -49,8 +56,8 @@ local function render(spec, config)
 end
 
 -- {spec, text, old}: what one output is to become, and what it is now.
-local function prepare(config, spec)
-	local text, why, code = render(spec, config)
+local function prepare(config, spec, specs)
+	local text, why, code = render(spec, config, specs)
 	if not text then return nil, why, code end
 	local todo = { spec = spec, text = text }
 	if spec.path == "-" or text == "" then return todo end
@@ -82,7 +89,7 @@ end
 function output.render(config, specs)
 	local texts = {}
 	for i, spec in ipairs(specs) do
-		local text, why, code = render(spec, config)
+		local text, why, code = render(spec, config, specs)
 		if not text then return nil, why, code end
 		texts[i] = { path = spec.path, text = text }
 	end
@@ -105,7 +112,7 @@ end
 ---@return true|nil, string?
 function output.rehearse(config, specs)
 	for _, spec in ipairs(specs) do
-		local todo, why = prepare(config, spec)
+		local todo, why = prepare(config, spec, specs)
 		if not todo then return nil, why end
 		local fine = true
 		if is_device(spec.path) then
@@ -132,10 +139,10 @@ end
 local function prepare_all(config, specs, o)
 	local list, printed = {}, o.printed or o.last and o.last["-"]
 	for _, spec in ipairs(specs) do
-		local todo, why, code = prepare(config, spec)
+		local todo, why, code = prepare(config, spec, specs)
 		local adapted = todo and todo.text:find "kind: Pod"
 			and metrics_port.withdraw(config, todo.text, todo.old or spec.path == "-" and printed or nil)
-		if adapted then todo, why, code = prepare(adapted, spec) end
+		if adapted then todo, why, code = prepare(adapted, spec, specs) end
 		local how
 		if not todo and o.last then todo, how = as_before(spec, o.last) end
 		if not todo and o.last and o.may_lack then todo, how = { spec = spec, text = "" }, "Skipping this output" end

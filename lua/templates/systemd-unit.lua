@@ -19,22 +19,23 @@ RestartSec=5
 StartLimitInterval=0
 TimeoutStartSec=0
 LimitNOFILE=65536
+]]
+
+local INSTALL = [[
 
 [Install]
 WantedBy=multi-user.target
 ]]
 
--- The guard runs as root, and reaches etcd through its record, so a drop-in may change the user and the command. It
--- runs again after the start and the stop, because a drop-in or a wrapper may have mounted the volume by then.
-local GUARD = [[
-Environment=%s
-EnvironmentFile=-%s
-ExecStartPre=-+/bin/sh -c ${START_GUARD}
-ExecStartPost=-+/bin/sh -c ${START_GUARD}
-ExecStopPost=-+/bin/sh -c ${START_GUARD}
+-- A drop-in's ExecStartPre= runs after the guard, and may mount a volume over the fence. If only the fence can stop
+-- etcd, this updates it once more, and then finds the program as systemd does, whatever the service's PATH is.
+local FENCE_AGAIN = [[
+SyslogIdentifier=%s
+ExecStart=/bin/sh -c '\
+  /bin/sh -c "$$START_GUARD" update_fence; \
+  exec "$$(PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin command -v "$$0")" "$$@"' \
+  %s
 ]]
-
-local UNWRITABLE = [[; test -n "$record" || echo "cannot write to /etc, so this unit is unguarded" >&2]]
 
 -- A word of ExecStart=, where systemd also replaces $NAME, but in the first.
 local function word(text, i)
@@ -52,14 +53,14 @@ local function render(config, guard)
 	local words
 	words, why, code = template.exec(config, word)
 	if not words then return nil, why, code end
-	if guard then
-		local script
-		script, why, code = template.quote.systemd("START_GUARD=" .. guard.script .. UNWRITABLE)
-		if not script then return nil, why, code end
-		service = service .. GUARD:format(script, guard.record)
-	end
 	local kind = words[1]:find "etcd$" and "notify" or "exec" -- etcd tells when it is up
-	return HEAD .. service .. ("Type=%s\nExecStart=%s\n"):format(kind, table.concat(words, " ")) .. TAIL
+	local start = ("ExecStart=%s\n"):format(table.concat(words, " "))
+	if guard and config.job and config.job.pre_start and config.job.own_peers then
+		words[1] = words[1]:gsub("%$", "$$")
+		start = FENCE_AGAIN:format(words[1]:match '([%w_.-]*)"?$', table.concat(words, " "))
+	end
+	return HEAD .. service .. ("Type=%s\n"):format(kind) .. start .. TAIL .. (guard and "\n" .. guard.service or "")
+		.. INSTALL
 end
 
 return template.with_guard(render)

@@ -7,23 +7,7 @@ description "etcd (configured by etcd-bootstrap)"
 start on runlevel [2345]
 stop on runlevel [!2345]
 respawn
-]]
-
--- Without its data, etcd exits at once. The pause keeps that within the respawn limit, so that a late mount is found.
--- Upstart does not reread a started job, so the job restarts itself once `run` has rewritten it for another member.
-local GUARDED = [[
-pre-start script
-	@test && exit 0
-	job=${UPSTART_CONFDIR:-/etc/init}/$UPSTART_JOB.conf
-	if test -r "$job" && ! grep -q @member "$job"; then
-		trap '' HUP
-		(sleep 2; initctl start "$UPSTART_JOB") >/dev/null 2>&1 &
-		exit 1
-	fi
-	sleep 2
-end script
-script
-@script
+limit nofile 65536 65536
 ]]
 
 -- Upstart passes an exec line that contains quotes to a shell; quote.upstart is safe for both.
@@ -45,7 +29,7 @@ local function render(config, guard)
 	words, why, code = template.exec(config, word)
 	if not words then return nil, why, code end
 	local exec = "exec " .. table.concat(words, " ") .. "\n"
-	return HEAD .. text .. (guard and GUARDED:gsub("@(%l+)", guard) .. exec .. "end script\n" or exec)
+	return HEAD .. text .. (guard and "\n" .. guard.upstart .. exec .. "end script\n" or exec)
 end
 
 return template.with_guard(render)

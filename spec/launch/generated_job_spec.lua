@@ -54,8 +54,8 @@ describe("launch.generated_job", function()
 
 	for name, case in pairs {
 		["nothing for etcd itself"] = { "^$", "\127ELF" },
-		["a wrapper that is named etcd"] = { "passes the job's.*may not see /data/member/wal", "#!/bin/sh" },
-		["a configuration file"] = { "unguarded, because etcd reads its peers from", "\127ELF", "--config-file=/etcd.yaml" },
+		["a wrapper that is named etcd"] = { "reads the job's.*may not see /data/member/wal", "#!/bin/sh" },
+		["nothing for a configuration file"] = { "^$", "\127ELF", "--config-file=/etcd.yaml" },
 		["hidden data"] = { "unguarded, because the policy sets etcd.data_dir = false", "\127ELF", hidden = true },
 	} do
 		it("reports " .. name, function()
@@ -65,6 +65,19 @@ describe("launch.generated_job", function()
 			assert.matches(case[1], logged)
 		end)
 	end
+
+	it("reports a drop-in that removes the guard", function()
+		local run = new_run('"systemd-unit"', "/data")
+		here:write("job.service.d/a.conf", "[Service]\r\nEnvironment=\r\n")
+		generated_job.report_unguarded(run, {}, { [here.dir .. "/job.service"] = texts_of(run)["/job"] })
+		assert.matches("unguarded, because a drop%-in clears Environment=", logged)
+	end)
+
+	it("replaces the guard's own fence, which the job would remove from replaced data", function()
+		local path = here:write("data/proxy", "no data\n")
+		generated_job.fence(new_run('"upstart"', here.dir .. "/data"), REPLACED)
+		assert.matches("was replaced", fs.read(path))
+	end)
 
 	it("has the operator unmask a unit that cannot be written", function()
 		local path = here.dir .. "/etcd.service"

@@ -89,12 +89,48 @@ describe("the start guard", function()
 			it(("of %s tests a relative WAL directory from %s, which etcd gets once"):format(name, source), function()
 				local job = render(table.unpack(case))
 				assert.equal(1, select(2, job:lower():gsub("wal[_-]dir", "")))
-				assert.matches(("wal='%s/w x';"):format(here.dir), job, 1, true)
+				assert.equal(here.dir .. "/w x", job:match "%swal=\\?'(.-)\\?'")
 			end)
 		end
 
+		it(("of %s has short lines, and is a whole shell program, whatever the node is like"):format(name), function()
+			for bits = 0, 63 do
+				local config = configuration "/var/lib/etcd"
+				local function bit(n, value) return bits >> n & 1 == 1 and (value or true) or nil end
+				config.member_id, config.claimed = etcd.decimal "8d87ac79ec66d5f4", bit(0, 1798892002)
+				config.job = { volume = bit(1, "/var"), pre_start = bit(2), own_peers = bit(3), needs_no_fence = bit(4),
+					in_fstab = not bit(4) and bit(5) }
+				local job = assert(template.render(name, config))
+				for line in job:gmatch "[^\n]+" do assert(#line:gsub("\t", "    ") <= 120, line) end
+				assert.equal(config.claimed ~= nil, job:find "has_never_started" ~= nil)
+				local unit = job:gsub("\\\n", " "):match "START_GUARD=([^\n]*)'"
+				local code = unit and unit:gsub("[\\%%](.)", "%1") or job:match "\npre%-start.*"
+				assert.equal("", proc.run { "sh", "-nc", code, timeout = 30 }.stderr)
+			end
+		end)
+
 		it(("is left out of %s with data_dir = false"):format(name), function()
 			assert.not_matches("claim", render "etcd = { data_dir = false }")
+		end)
+	end
+
+	for lines, noted in pairs {
+		['"ExecStartPre=/bin/sh -c " .. template.quote.systemd(guard.script)'] = true,
+		['variable .. "ExecStartPre=/bin/sh -c ${G}"'] = true,
+		['variable .. "ExecStartPre=/bin/sh -c ${G}\\nEnvironmentFile=-" .. guard.record'] = false,
+		['"ExecStartPre=/bin/sh -c " .. template.quote.systemd(guard.test)'] = false,
+		["guard.service"] = false,
+	} do
+		it(("gets %s from `check` in a unit with %s"):format(noted and "a note" or "no note", lines), function()
+			local policy = here:write("policy.lua", ([[return { discover = static { "10.0.0.1", "10.0.0.2", "10.0.0.3" },
+				etcd = { token = "t" }, output = { ["/tmp/a.service"] = template.with_guard(function(config, guard)
+					if not guard then return "" end
+					local variable = "Environment=" .. template.quote.systemd("G=" .. guard.script) .. "\n"
+					return require "templates.systemd"(config) .. "ExecStart=etcd\n" .. %s
+				end) } }]]):format(lines))
+			local result = proc.run { BINARY, "check", "--strict", policy, timeout = 30 }
+			assert.equal(0, result.status, result.stderr)
+			assert.matches(noted and "use guard.service" or "^$", result.stderr)
 		end)
 	end
 

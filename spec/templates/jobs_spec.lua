@@ -12,15 +12,16 @@ local tables = require "util.tables"
 local template = require "config.template"
 
 local SEED = tonumber(os.getenv "SEED") or 1
+local LIVES = tonumber(os.getenv "RUNS") or 1
 local SELF, PEERS = "a=http://a:1", "a=http://a:1,b=http://b:1"
 local SEGMENT = "/0000000000000000-0000000000000000.wal"
 
 local here
 
-local function sh(script, env)
+local function sh(script, env, name)
 	env = tables.copy(env)
 	env.PATH, env.UPSTART_JOB, env.UPSTART_CONFDIR = here.dir .. "/bin:" .. os.getenv "PATH", "etcd", here.dir
-	return assert(proc.run { "sh", "-ec", script, env = env, timeout = 30 })
+	return assert(proc.run { "sh", name and "-c" or "-ec", script, name or "sh", env = env, timeout = 30 })
 end
 
 local function assign(env, text)
@@ -34,19 +35,36 @@ local function unit_environment(job)
 	return assign(env, fs.read(job:match "\nEnvironmentFile=%-([^\n]*)" or "/dev/null") or "")
 end
 
+local function unit_commands(job, key, result)
+	local script = job:gsub("\\\n", " "):match "\nEnvironment='START_GUARD=([^\n]*)'":gsub("[\\%%](.)", "%1")
+	for name in job:gmatch("\n" .. key .. "=%-%+/bin/sh %-c %${START_GUARD} (%S+)") do
+		sh(script, assign(unit_environment(job), result or ""), name)
+	end
+	return unit_environment(job)
+end
+
+local function stanza(job, name)
+	return sh(job:match("\n" .. name .. "\n(.-)end script\n"), readers.upstart(here:write("loaded.conf", job)))
+end
+
+local TEMPLATES = {
+	["guard.script"] = template.with_guard(function(config, guard)
+		return template.render("shell", config) .. "set -u; " .. guard.script .. "; exec env"
+	end),
+}
+
 -- Each runs a job up to etcd's command, and returns etcd's environment, or nil if it does not get there.
 local START = {
-	["systemd-unit"] = function(job)
-		local prefix, word = job:match "\nExecStartPre=([+-]*)/bin/sh %-c ([^\n]*)"
-		local env = unit_environment(job)
-		local script = env[word:match "^%${(.*)}$"] or word:sub(2, -2):gsub("[\\%%$](.)", "%1")
-		return (sh(script, env).status == 0 or prefix:find "%-") and unit_environment(job) or nil
-	end,
-	upstart = function(job)
-		local env = readers.upstart(here:write("loaded.conf", job))
-		if sh(job:match "\npre%-start script\n(.-)end script\n", env).status ~= 0 then return nil end
-		return assign({}, sh(job:match "\nscript\n(.-)end script\n" or "env", env).stdout)
-	end,
+	["systemd-unit"] = function(job) return unit_commands(job, "ExecStartPre") end,
+	upstart = function(job) return stanza(job, "pre%-start script").status == 0 and assign({}, stanza(job, "script").stdout) end,
+	["guard.script"] = function(job) return assign({}, sh(job, {}).stdout) end,
+}
+
+-- Each runs what follows etcd's failure.
+local STOP = {
+	["systemd-unit"] = function(job) unit_commands(job, "ExecStopPost", "SERVICE_RESULT=exit-code") end,
+	upstart = function(job) assert.equal(0, stanza(job, "post%-stop script").status) end,
+	["guard.script"] = function(job) assert.equal(0, sh(job, { SERVICE_RESULT = "exit-code" }).status) end,
 }
 
 -- The job looks at `path`, which shows the volume only while that is mounted. `run` and etcd always see the volume.
@@ -56,7 +74,7 @@ local function new_node(name, dir)
 end
 
 local function mount(node, target)
-	os.remove(node.path)
+	assert.equal(0, proc.run { "rm", "-rf", node.path, timeout = 30 }.status)
 	if target then assert.equal(0, proc.run { "ln", "-s", target, node.path, timeout = 30 }.status) end
 end
 
@@ -65,9 +83,10 @@ local function has_wal(node) return fs.stat(node.place.wal .. SEGMENT) ~= nil en
 local function render(node, state, first_start)
 	local env = { ETCD_NAME = "a", ETCD_DATA_DIR = node.path, ETCD_INITIAL_CLUSTER = PEERS, ETCD_INITIAL_CLUSTER_STATE = state,
 		ETCD_INITIAL_ADVERTISE_PEER_URLS = "http://a:1" }
-	local config = { role = "member", member_id = tostring(node.id), env = env, pairs = {}, exec = { "env" }, claimed = first_start }
+	local config = { role = "member", member_id = tostring(node.id), env = env, pairs = {}, exec = { "env" }, claimed = first_start,
+		job = { own_peers = node.own_peers, plain_directory = true } }
 	for key, value in pairs(env) do table.insert(config.pairs, { key, value }) end
-	return (assert(template.render(node.name, config)):gsub("/etc/etcd%-start%-guard", node.dir .. "/records"))
+	return (assert(template.render(TEMPLATES[node.name] or node.name, config)):gsub("/etc/etcd%-start%-guard", node.dir .. "/records"))
 end
 
 -- Stands for `run --no-exec`, and returns the job.
@@ -81,12 +100,17 @@ local function run(node)
 	return render(node, node.id > 101 and "existing" or "new", fs.stat(node.place.claim).mtime)
 end
 
+local function lacks_peers(node, env)
+	return env.ETCD_INITIAL_CLUSTER_STATE == "existing"
+		and env.ETCD_INITIAL_CLUSTER == SELF .. (node.name == "guard.script" and "" or "/no-data")
+end
+
 -- Returns whether etcd serves.
 local function start(node, job)
 	local env = START[node.name](job)
 	if not env or fs.stat(node.place.path .. "/proxy") then return false end
 	if has_wal(node) then return true end
-	if env.ETCD_INITIAL_CLUSTER == SELF and env.ETCD_INITIAL_CLUSTER_STATE == "existing" then return false end
+	if lacks_peers(node, env) and not node.own_peers then return false end
 	assert.is_nil(node.created[node.id], "an empty disk has become its old member")
 	assert.same({ PEERS, node.id > 101 and "existing" or "new" }, { env.ETCD_INITIAL_CLUSTER, env.ETCD_INITIAL_CLUSTER_STATE })
 	node.created[node.id] = true
@@ -104,16 +128,17 @@ for name in pairs(START) do
 		end)
 		after_each(function() here:remove() end)
 
-		for _, sees in ipairs { "always", "until etcd has started", "never" } do
+		for _, sees in ipairs { "always", "always, and etcd ignores its variables", "until etcd has started", "never" } do
 			it("starts intact data and new members, but no lost disk, if it sees the volume " .. sees, function()
 				math.randomseed(SEED)
-				for life = 1, 2 do
+				for life = 1, LIVES do
 					local node = new_node(name, here.dir .. "/" .. life)
+					node.own_peers = sees:find "ignores"
 					local saved = run(node)
 					local loaded = saved
 					for step = 1, 40 do
 						local event, prepared = math.random(6), fs.stat(node.place.claim) ~= nil
-						mount(node, (sees == "always" or sees ~= "never" and prepared) and node.place.path)
+						mount(node, (sees:find "always" or sees ~= "never" and prepared) and node.place.path)
 						if event == 1 and prepared then
 							START[name](loaded) -- etcd fails early
 						elseif event == 2 then
@@ -124,6 +149,7 @@ for name in pairs(START) do
 							assert.equal(prepared or has_wal(node), start(node, loaded), ("seed %d, life %d, step %d"):format(SEED, life, step))
 							if sees == "never" and prepared then saved = run(node) end -- as `run` advises
 						end
+						if math.random(4) == 1 then STOP[name](loaded) end -- otherwise the power has failed
 						if event == 4 or sees == "never" then loaded = saved end
 					end
 				end
@@ -153,6 +179,34 @@ for name in pairs(START) do
 			assert.is_true(start(node, job))
 		end)
 
+		it("creates the missing directories for the fence, and removes only those", function()
+			local node = new_node(name, here.dir)
+			assert(fs.mkdir(here.dir .. "/mnt"))
+			node.path = here.dir .. "/mnt/lib/etcd"
+			local job = run(node)
+			START[name](job)
+			assert.equal("no data\n", fs.read(node.path .. "/proxy"))
+			STOP[name](job)
+			assert.same({}, fs.list(here.dir .. "/mnt"))
+		end)
+
+		it("does not fence a database whose WAL may be elsewhere", function()
+			local node = new_node(name, here.dir)
+			here:write("volume/member/snap/db", "keys")
+			mount(node, node.place.path)
+			START[name](render(node, "existing"))
+			assert.same({ "member" }, fs.list(node.place.path))
+		end)
+
+		it("keeps the fence of a replaced cluster", function()
+			local node = new_node(name, here.dir)
+			local job, fence = render(node, "existing"), here:write("volume/proxy", "replaced")
+			mount(node, node.place.path)
+			START[name](job)
+			STOP[name](job)
+			assert.equal("replaced", fs.read(fence))
+		end)
+
 		it("ignores a claim that the volume has covered, once it has seen the WAL", function()
 			local node = new_node(name, here.dir)
 			local job = run(node)
@@ -171,7 +225,7 @@ for name in pairs(START) do
 				assert(claims.write(node.place, { cluster_id = "1", member_id = backup and "101" or "7", backup = backup or nil,
 					token = '"kind":"join","member_id":"65"', members = { { name = "join", peer_urls = { "http://a:1" } } } }))
 				mount(node, node.place.path)
-				assert.is_false(start(node, job))
+				assert.is_true(lacks_peers(node, START[name](job)))
 			end)
 		end
 

@@ -4,6 +4,7 @@
 local check = require "util.check"
 local config = require "launch.config"
 local config_keys = require "etcd.config_keys"
+local guard = require "util.template.guard"
 local guarded = require "util.guarded"
 local modules = require "config.modules"
 local shipped = require "config.shipped"
@@ -197,6 +198,22 @@ local function lost_members(policy, sample, outputs, output)
 		(output.code:find "%S" or not output.text:find "ETCD_INITIAL_CLUSTER=") and "the output may not be for etcd"
 end
 
+-- The variables that guard.script exports in one command of a unit do not reach the next.
+local function detached_guard(output)
+	local code = output.code:gsub("\\\n", " ")
+	local function runs_guard(key)
+		for command in code:gmatch("\n%s*" .. key .. "=([^\n]*)") do
+			if guard.has_script(command) then return true end
+			for name in command:gmatch "%${?([%w_]+)" do
+				if guard.has_script(code:match("\n%s*Environment=[\"']?" .. name .. "=[^\n]*")) then return true end
+			end
+		end
+	end
+	if not runs_guard "ExecStartPre" or runs_guard "ExecStart" or runs_guard "EnvironmentFile" then return nil end
+	return "has guard.script only in ExecStartPre=, so etcd keeps its peers and can start without its data; use "
+		.. "guard.service instead", "a drop-in may pass guard.record to etcd"
+end
+
 ---Reports the first warning about each output, or else its first guess.
 ---@param policy Policy
 ---@param report Report
@@ -211,6 +228,7 @@ function output_values.check(policy, report)
 					found[output.path] = { text = text, doubt = doubt }
 				end
 			end
+			add(detached_guard(output))
 			check_placeholders(policy, sample, outputs, output, add)
 			add(wrong_syntax(output))
 			check_values(sample, outputs, output, add)

@@ -17,6 +17,14 @@ function fence.find(place)
 	return stat and stat.type == "file" and place.path .. "/proxy" or nil
 end
 
+---Returns whether there is a fence other than the start guard's, which a job removes once it finds a WAL.
+---@param place table
+---@return boolean
+function fence.is_lasting(place)
+	local path = fence.find(place)
+	return path ~= nil and fs.read(path) ~= "no data\n"
+end
+
 ---@param place table
 ---@param reason string  for whoever finds the file
 ---@return true?, string?, Code?

@@ -1,15 +1,16 @@
--- The start guard of a generated job, which keeps etcd from starting as a member whose disk was lost.
---
--- With the state "existing" and no peers, etcd starts only on a WAL, whatever its paths and its user are. So the guard
--- never refuses a start. It withholds the peers, unless this is the member's first start.
+-- Builds the start guard of a generated job from start_guard.sh, which explains how it works.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
+local lazy = require "util.lazy"
 local quote = require "util.template.quote"
 local tables = require "util.tables"
+local shell_program = lazy "util.template.shell_program"
 
 ---@class StartGuard
----@field script string  shell commands on one line, which export the variables that withhold the peers
----@field record string  the path of a file in which `script` also saves those variables. If it cannot, $record is empty
+---@field service string  the lines for a unit's [Service] section
+---@field upstart string  the stanzas for an upstart job. The last is a `script`, which lacks `exec` and `end script`
+---@field script string  shell commands on one line, for the shell that then starts etcd
+---@field record string  the file in which `script` saves the variables that it exports. If it cannot, $record is empty
 ---@field test string  a shell command on one line, which succeeds if it finds a WAL or this member's claim
 ---@field refusal string  the message for a failed test, quoted for a shell
 ---@field member string  the member ID in hexadecimal
@@ -28,47 +29,36 @@ local REFUSAL = "refusing to start etcd as member %s: found no WAL, and no claim
 -- Like the job itself, and unlike the state directory, this is not lost with the data volume.
 local RECORDS = "/etc/etcd-start-guard"
 
--- A claim shows a first start. So does another member's claim to join, because the job that `run` wrote for that member
--- may not be loaded. A claim that is older than a WAL was only hidden by a mount.
---
--- A job that finds nothing may have lost its disk, or may not see what etcd sees. The record decides: it exists once
--- any job has found the claim, or this one a WAL. A user who cannot keep a record, but may write to the data directory,
--- is taken to see it. A claim that remains after etcd's exit, when systemd sets SERVICE_RESULT, cancels the record.
---
--- A job without a record may also be ahead of a late mount. So it puts a fence (see etcd/storage/fence.lua) into an
--- unmounted data directory that is empty, or has only the database of a failed start. That stops etcd only if it sees
--- the same directory. Another user's link must not lead the fence into a directory of root's.
-local SCRIPT = ([[
-data=@data; wal=@wal; claim=$wal/claim.json; record=@record; found=; state=existing; peers=@peers;
-create() { test -e "$1" || { touch "$1" && sync "$1" @records; } 2>/dev/null || true; };
-mkdir -p @records 2>/dev/null || true;
-test -e "$wal" && grep -qsx 'no data' "$data"/proxy && rm -f "$data"/proxy || true;
-for file in "$wal"/*.wal "/proc/${MAINPID:-0}/root$wal"/*.wal; do test -f "$file" && found=wal; done;
-if test -n "$found"; then touch "$record.wal" 2>/dev/null || true;
-elif test -f "$claim" && ! test "$record.wal" -nt "$claim"; then
-	member=$(sed -n 's/.*"member_id": *"\([0-9a-f]*\)".*/\1/p' "$claim") || true;
-	create "@records/$member-$(stat -c %Y "$claim")";
-	if grep -qs '"kind": *"join"' "$claim"; then peers=;
-	elif grep -qs '"kind": *"founding"' "$claim" && test "$member" = @member; then state=; peers=; fi;
-	if test -n "${SERVICE_RESULT:-}" && test "$member$peers" = @member; then rm -f "$record"; record=/dev/null; fi;
-elif @first && ! test -e "$record" && { test -w @records/. || ! { test -w "$data" || test -w @parent; }; }; then
-	state=; peers=; record=/dev/null; printf '%s\n' @blind >&2;
-	(test "$wal" = "$data/member/wal" && cd "$data" && ! mountpoint -q . && ! ls -d member/wal && ! ls -d proxy &&
-		{ test "$(pwd -P)" = "$data" || test -O @parent || test "$(stat -c %u .)" != 0; } &&
-		{ ! ls -d member || test -e member/snap/db; } && set -C && echo no data >proxy) >/dev/null 2>&1 || true;
-else printf '%s\n' @lost >&2; fi;
-create "$record";
-test -z "$found" || ! test -f "$data"/proxy || printf '%s\n' @fenced >&2;
-test -z "$state" || export ETCD_INITIAL_CLUSTER_STATE="$state";
-test -z "$peers" || export ETCD_INITIAL_CLUSTER="$peers";
-printf '%s\n' "${state:+ETCD_INITIAL_CLUSTER_STATE=$state}" "${peers:+ETCD_INITIAL_CLUSTER=$peers}"
-	2>/dev/null >"$record" || record=]]):gsub("\n\t*", " ")
+local COMMENT = [[
+# Start guard: a member that votes without its data can lose writes. etcd starts on its WAL, or once as a new member.
+# Otherwise it exits and is retried, until the volume is mounted or `etcd-bootstrap run --no-exec` writes a new job.
+]]
 
-local BLIND = "this job has never seen etcd's WAL directory. If etcd exits, mount the volume. If it starts, the job "
-	.. "may be unguarded against a lost disk: run etcd-bootstrap run --no-exec with the policy again, and load the new job"
-local LOST = "found no WAL in %s, so etcd gets no peers, and exits unless it finds its data. If it exits, mount the "
-	.. "volume. If the data is lost, run etcd-bootstrap run --no-exec with the policy again, and load the new job"
-local FENCED = "etcd will exit, because its cluster was replaced. etcd-bootstrap run --no-exec names the next step"
+-- The guard runs as root, and reaches etcd through its record, so a drop-in may change the user and the command.
+local SERVICE = COMMENT .. [[
+ExecStartPre=-+/bin/sh -c ${START_GUARD} choose_peers
+ExecStartPre=-+/bin/sh -c ${START_GUARD} update_fence
+ExecStartPost=-+/bin/sh -c ${START_GUARD} record_state
+ExecStopPost=-+/bin/sh -c ${START_GUARD} after_stop
+EnvironmentFile=-%s
+Environment='START_GUARD=\
+  %s \
+  "$0"'
+]]
+
+-- The fence is not in the script, which an override may replace.
+local UPSTART = COMMENT .. [[
+pre-start script
+%s
+end script
+
+post-stop script
+%s
+end script
+
+script
+%s
+]]
 
 -- Returns an initial cluster that lists only this member.
 ---@param env table<string, string>
@@ -106,26 +96,90 @@ local function with_wal_variable(config)
 	return copy
 end
 
+-- Returns the conditions of start_guard.sh. A fence could hold back data that the job has yet to mount. So it needs
+-- evidence that the data is lost, or that etcd would get its peers.
+---@param config Config
+---@param manager "systemd"|"upstart"
+---@return table<string, any>
+local function conditions(config, manager)
+	local job = config.job or {}
+	local always = job.own_peers and not (job.needs_no_fence and job.volume)
+	return {
+		[manager] = true,
+		claimed = config.claimed,
+		fences_first_start = config.claimed and not job.needs_no_fence,
+		spares_first_start = config.claimed and job.needs_no_fence and job.own_peers,
+		always_fences = always,
+		fences_lost_data = not always and (job.own_peers or not job.needs_no_fence),
+		checks_peers = not always and not job.needs_no_fence,
+		awaits_volume = job.volume and not job.in_fstab,
+		may_be_link = not job.plain_directory,
+		spares_database = not job.own_peers,
+	}
+end
+
+---@alias GuardProgram fun(manager: "systemd"|"upstart", functions: string[]): string[]
+
+-- Returns the lines that define and call these functions, which `sh -e` must not interrupt.
+---@param program GuardProgram
+local function calling(program, manager, functions)
+	local lines = program(manager, functions)
+	for _, name in ipairs(functions) do table.insert(lines, name .. " || true") end
+	return lines
+end
+
+---@param program GuardProgram
+local function service(program, record)
+	local functions = { "choose_peers", "update_fence", "record_state", "after_stop" }
+	local lines = shell_program.terminate(program("systemd", functions))
+	for i, line in ipairs(lines) do
+		lines[i] = line:gsub("^\t+", function(tabs) return ("  "):rep(#tabs) end):gsub("[\\']", "\\%0"):gsub("%%", "%%%%")
+			:gsub("%c", function(character) return ("\\x%02x"):format(character:byte()) end)
+	end
+	return SERVICE:format(record, table.concat(lines, " \\\n  "))
+end
+
+---@param program GuardProgram
+---@param job JobContext
+local function upstart(program, job)
+	local function stanza(...) return "\t" .. table.concat(calling(program, "upstart", { ... }), "\n\t") end
+	return UPSTART:format(stanza("pause_without_data", "update_fence"), stanza "remove_fence",
+		stanza("choose_peers", job.pre_start and "update_fence" or nil))
+end
+
+---@param program GuardProgram
+local function script(program)
+	local lines = shell_program.terminate(calling(program, "systemd", { "guard_etcd" }))
+	for i, line in ipairs(lines) do lines[i] = line:gsub("^\t+", "") end
+	return table.concat(lines, " "):sub(1, -2)
+end
+
 ---Calls `render` with the configuration and its guard. There is no guard without a data directory or a member ID.
 ---@param config Config  with absolute paths
 ---@param render fun(config: Config, guard: StartGuard?): string?, string?, Code?
 ---@return string? text, string? message, Code? code
 function guard.render(config, render)
 	if not config.env.ETCD_DATA_DIR or not config.member_id then return render(config) end
-	local directory = config.wal_dir or config.env.ETCD_WAL_DIR or config.env.ETCD_DATA_DIR .. "/member/wal"
-	local data, member = config.env.ETCD_DATA_DIR, etcd.hex(config.member_id)
-	local values = { wal = directory, data = data, parent = data:match "^(.*/)[^/]" or "/", blind = BLIND, fenced = FENCED,
-		lost = LOST:format(directory), refusal = REFUSAL:format(member, directory), peers = without_peers(config.env) }
+	local data, member, job = config.env.ETCD_DATA_DIR, etcd.hex(config.member_id), config.job or {}
+	local wal_dir = config.wal_dir or config.env.ETCD_WAL_DIR
+	local wal = wal_dir or data .. "/member/wal"
+	-- A later bootstrap can have the same member ID, but not the same claim.
+	local record = ("%s/%s%s"):format(RECORDS, member, config.claimed and "-" .. math.floor(config.claimed) or "")
+	local values = { data = data, wal = wal, home = wal_dir or data, volume = job.volume or "/", member = member,
+		record = record, records = RECORDS, self = without_peers(config.env) }
 	for key, value in pairs(values) do
 		local quoted, message, code = quote.sh(value)
 		if not quoted then return nil, "the start guard: " .. message, code end
-		values[key] = quoted
+		values[key] = value:find "^[%w/_.=:,@+-]+$" and value or quoted
 	end
-	-- A later bootstrap can have the same member ID, but not the same claim.
-	values.record = ("%s/%s%s"):format(RECORDS, member, config.claimed and "-" .. math.floor(config.claimed) or "")
-	values.records, values.first, values.member = RECORDS, tostring(config.claimed ~= nil), member
-	return render(with_wal_variable(config), { script = (SCRIPT:gsub("@(%l+)", values)), record = values.record,
-		test = TEST:format(values.wal, member), refusal = values.refusal, member = member })
+	local function program(manager, functions)
+		values.path = functions[1] == "guard_etcd" and "" or "/no-data" -- users' scripts may read what guard.script exports
+		return shell_program.extract(require "util.template.start_guard", functions, conditions(config, manager), values)
+	end
+	return render(with_wal_variable(config), {
+		service = service(program, record), upstart = upstart(program, job), script = script(program), record = record,
+		test = TEST:format(quote.sh(wal), member), refusal = assert(quote.sh(REFUSAL:format(member, wal))), member = member,
+	})
 end
 
 return guard

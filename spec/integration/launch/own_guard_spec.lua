@@ -17,7 +17,7 @@ for _, version in ipairs { "3.4", "3.5", "3.6", "3.7" } do
 		w:must_put("c", "key", "value")
 		w:kill "c"
 		local place, env, argv = datadir.at(w.machines.c.data), w:env "c", { "env" }
-		env.ETCD_INITIAL_CLUSTER_STATE, env.ETCD_INITIAL_CLUSTER = "existing", "c=" .. w:peer "c"
+		env.ETCD_INITIAL_CLUSTER_STATE, env.ETCD_INITIAL_CLUSTER = "existing", "c=" .. w:peer "c" .. "/no-data"
 		for key, value in pairs(env) do table.insert(argv, key .. "=" .. value) end
 		table.insert(argv, binary)
 		local function exits_with(text)
@@ -39,6 +39,9 @@ for _, version in ipairs { "3.4", "3.5", "3.6", "3.7" } do
 		exits_with "proxy"
 		assert.same({ "proxy" }, fs.list(place.path))
 		assert(fence.remove(place))
+		exits_with "error setting up initial cluster"
+		assert.same({}, fs.list(place.path))
+		table.insert(argv, #argv, "ETCD_INITIAL_CLUSTER=c=" .. w:peer "c") -- as a job of 0.7.0 does
 		for _ = 1, 2 do exits_with "cannot fetch cluster info" end
 		local left = datadir.read(place)
 		assert.same({ "empty" }, { left.state, left.interrupted })

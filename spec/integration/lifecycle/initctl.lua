@@ -39,6 +39,7 @@ local STANZAS = {
 	["exec .+"] = function(job, _, line) job.main = "exec " .. readers.upstart_command("\n" .. line) end,
 	["script"] = function(job, lines) job.main = script(lines) end,
 	["pre%-start script"] = function(job, lines) job.pre_start = script(lines) end,
+	["post%-stop script"] = function(job, lines) job.post_stop = script(lines) end,
 }
 
 local function apply_stanza(job, line, lines)
@@ -76,6 +77,7 @@ local function run(job)
 	repeat
 		if job.pre_start and execute(job, "pre-start", job.pre_start) ~= 0 then return false end
 		local status = execute(job, "running", job.main)
+		if job.post_stop and execute(job, "post-stop", job.post_stop) ~= 0 then return false end
 		if job.normal[status] or status == 0 and (job.task or not job.respawn) then return true end
 		if task.now() - since >= job.interval then since, count = task.now(), 0 end
 		count = count + 1

@@ -29,7 +29,7 @@ lifecycle.REBOOT = { "reboot_all" }
 local INSTANCES = { { id = "a", address = "10.0.0.11" }, { id = "b", address = "10.0.0.12" }, { id = "c", address = "10.0.0.13" } }
 local ETCD_STARTS = '"msg":"starting an etcd server"[^\n]*\n'
 local WAL_CREATED = '"msg":"starting local member","local%-member%-id":"(%x+)"'
-local NO_PEERS = "found no WAL in /var/lib/etcd.*cannot fetch cluster info"
+local FENCED = "found no WAL in /var/lib/etcd.*proxy"
 
 -- Checks every start of etcd in the journals. A member creates its WAL once in its life.
 local function check_starts(life)
@@ -123,7 +123,7 @@ end
 local function await_guard(life, node)
 	await(life, function()
 		world.invariant(assert.is_nil, node:journal():match(WAL_CREATED), node.name .. " started etcd on an empty disk")
-		return node:journal():find(NO_PEERS)
+		return node:journal():find(FENCED)
 	end, node.name .. " reports that it has no data")
 end
 

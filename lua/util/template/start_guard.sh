@@ -1,0 +1,215 @@
+#!/bin/sh
+# The start guard of a generated job.
+#
+# Invariant: etcd creates a WAL only for a member's first start, and intact data starts.
+#
+# A job cannot know what etcd will see at a path, because a drop-in, a wrapper or a container may still mount the
+# volume. So the guard never refuses a start. It makes etcd exit by itself, in two ways that leave no files behind:
+#
+#	Without peers, etcd starts only on a WAL. That works at any path, if etcd reads the job's variables.
+#	Behind the fence (see etcd/storage/fence.lua), etcd exits. That needs no variables, but only works at this path.
+#
+# shell_program.lua fills in the @names, applies the "if" comments, and copies what a job needs. A unit would have to
+# escape single quotes. Users' scripts include this code, so a function that needs a new variable runs in a subshell.
+# SPDX-License-Identifier: MIT
+data=@data
+wal=@wal
+claim=$wal/claim.json
+member=@member
+record=@record
+no_peers=@self
+
+# Fails if it cannot save its choice for systemd.
+choose_peers() {
+	record_claim
+	if has_wal; then
+		restart_from_wal
+	elif has_first_start_claim; then
+		allow_first_start
+	elif has_never_started; then # if claimed
+		guard_log "found no claim in $wal for the first start. If etcd exits, mount the volume." # if claimed
+		guard_log "If it starts, repeat etcd-bootstrap run --no-exec and load the new job, to guard it." # if claimed
+	else
+		guard_log "found no WAL in $wal. If etcd exits, mount the volume."
+		guard_log "If the data is lost, repeat etcd-bootstrap run --no-exec and load the new job, to rejoin."
+		make_etcd_exit_without_wal
+	fi
+}
+
+update_fence() {
+	remove_fence
+	if has_wal || has_first_start_claim; then
+		create_record "$record" # if upstart
+		return
+	elif has_never_started; then # if fences_first_start
+		volume_covers_claim || make_etcd_exit_at_fence # if fences_first_start
+	elif has_never_started; then # if spares_first_start
+		return # if spares_first_start
+	elif data_is_lost; then # if fences_lost_data
+		make_etcd_exit_at_fence # if fences_lost_data
+	elif etcd_still_gets_peers; then # if checks_peers
+		make_etcd_exit_at_fence # if checks_peers
+	else # if always_fences
+		make_etcd_exit_at_fence # if always_fences
+	fi
+}
+
+# A drop-in or a wrapper may have mounted the volume by now. If a drop-in has replaced ExecStartPre=, the next start gets
+# the variables that are saved here.
+record_state() {
+	choose_peers 2>/dev/null
+	has_wal && make_etcd_exit_without_wal
+}
+
+# If the claim remains, the first start has failed. A command that has succeeded may have left etcd in the background.
+after_stop() {
+	record_state
+	! has_wal && has_first_start_claim && test "$(claimed member_id)" = "$member" && rm -f "$record"
+	test "$SERVICE_RESULT" = success || remove_fence
+}
+
+# For guard.script, which is the same text in each of a unit's commands.
+guard_etcd() {
+	found=$record
+	if test -n "${SERVICE_RESULT:-}"; then
+		after_stop
+	elif test -n "${MAINPID:-}"; then
+		record_state
+	else
+		choose_peers || found=
+		update_fence
+	fi
+	test -e "$record" || found=${found:+/dev/null}
+	record=$found
+}
+
+# Upstart does not reread a started job, so the job restarts itself once `run` has rewritten it for another member.
+# Without its data, etcd exits at once. The pause keeps that within the respawn limit, so that a late mount is found.
+pause_without_data() {
+	has_wal && return
+	test "$(claimed member_id)" = "$member" && return
+	job=${UPSTART_CONFDIR:-/etc/init}/$UPSTART_JOB.conf
+	if test -r "$job" && ! grep -q "$member" "$job"; then
+		trap "" HUP
+		(sleep 2 && initctl start "$UPSTART_JOB") >/dev/null 2>&1 &
+		exit 1
+	fi
+	sleep 2
+}
+
+# etcd ignores both variables, unless a mount hides this WAL from it.
+restart_from_wal() {
+	touch "$record.wal" 2>/dev/null
+	grep -qs replaced "$data/proxy" && guard_log "etcd will exit: its cluster was replaced. See $data/proxy"
+	set_overrides ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER="$no_peers"
+}
+
+allow_first_start() {
+	if test "$(claimed kind)" = join; then
+		set_overrides ETCD_INITIAL_CLUSTER_STATE=existing
+	else
+		set_overrides
+	fi
+}
+
+# etcd parses this list only if it has no WAL. It rejects a path in the URL before it has created any file.
+make_etcd_exit_without_wal() {
+	set_overrides ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER="$no_peers@path"
+}
+
+# A directory that the job may not read can have a WAL. A link that is missing may still be created.
+make_etcd_exit_at_fence() (
+	exec >/dev/null 2>&1
+	LC_ALL=C stat "$wal/." 2>&1 | grep "Permission denied" && return
+	test -d "$data" || return # if may_be_link
+	cd / && enter_directory "$data" || return
+	set -o noclobber
+	ls -d proxy || echo "no data" >proxy || rm proxy
+)
+
+remove_fence() (
+	test -f "$data/proxy" && grep -qsx "no data" "$data/proxy" && rm -f "$data/proxy" || return
+	directory=$data
+	while test "$(stat -c %a "$directory")" = 1711 && rmdir "$directory" 2>/dev/null; do
+		directory=$(dirname "$directory")
+	done
+)
+
+has_wal() {
+	set -- "$wal"/*.wal
+	test -z "${MAINPID:-}" || set -- "$@" "/proc/$MAINPID/root$wal"/*.wal # if systemd
+	for file in "$@"; do
+		test -f "$file" && return
+	done
+}
+
+# Another member's claim to join counts too, because the job that `run` wrote for that member may not be loaded. A claim
+# that is older than a WAL was only hidden by a mount. The data of a restore claim is not installed yet.
+has_first_start_claim() {
+	# shellcheck disable=SC3013 # dash, bash and BusyBox have -nt
+	test "$record.wal" -nt "$claim" && return 1
+	test "$(claimed kind)" = join || test "$(claimed kind) $(claimed member_id)" = "founding $member"
+}
+
+# The record exists once any job has found the claim, or this one a WAL. A user who cannot keep a record, but may write
+# to the data directory, is taken to see it.
+has_never_started() {
+	! test -e "$record" && ! test -e "$claim" || return
+	mkdir -p @records 2>/dev/null && test -w @records && return
+	! test -w "$data" && ! test -w "$(dirname "$data")"
+}
+
+# `run` was called before this volume was mounted.
+volume_covers_claim() (
+	directory=@home
+	volume=@volume
+	until mountpoint -q "$directory"; do
+		directory=$(dirname "$directory")
+		test ${#directory} -gt ${#volume} || return
+	done
+)
+
+# Otherwise the job may still mount the volume, or etcd may have its WAL elsewhere.
+data_is_lost() {
+	mountpoint -q @volume || return # if awaits_volume
+	! test -e "$data/member/snap/db" # if spares_database
+}
+
+# systemd has read the record again by now. Upstart's script has yet to withhold the peers, unless it is overridden.
+etcd_still_gets_peers() {
+	test -n "${ETCD_CONFIG_FILE:-}" && return
+	test "${ETCD_INITIAL_CLUSTER:-}" != "$no_peers@path" # if systemd
+	grep -Eqs "^[[:blank:]]*(exec|script)" "${UPSTART_CONFDIR:-/etc/init}/$UPSTART_JOB.override" # if upstart
+}
+
+set_overrides() {
+	test $# = 0 || export "${@?}"
+	create_record "$record"
+	printf "%s\n" "$@" 2>/dev/null >"$record"
+}
+
+record_claim() {
+	test -f "$claim" && create_record "@records/$(claimed member_id)-$(stat -c %Y "$claim")"
+}
+
+create_record() {
+	test -e "$1" || (mkdir -p @records && touch "$1" && sync "$1" @records) 2>/dev/null
+}
+
+# Prints a field of the claim. JSON escapes the quotes in a string, so a token or a name cannot match.
+claimed() {
+	grep -Eos "\"$1\": *\"[0-9a-z]+" "$claim" | grep -Eo "[0-9a-z]+$"
+}
+
+# Another user's link must not lead into a directory of root's. The mode marks the directories that remove_fence deletes.
+enter_directory() {
+	test "$1" = / || enter_directory "$(dirname "$1")" || return
+	created=$(mkdir -m 1711 "./$(basename "$1")" && echo yes)
+	cd -P "./$(basename "$1")" || return
+	test "$PWD" = "$1" || test "$(stat -c %u "$OLDPWD")" = 0 || test "$(stat -c %u .)" != 0 || return
+	test -z "$created" || test -n "$(ls -A)" || chown "$(stat -c %u:%g ..)" . || true
+}
+
+guard_log() {
+	printf "%s\n" "$1" >&2
+}
