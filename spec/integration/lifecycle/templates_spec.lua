@@ -18,6 +18,14 @@ describe("with `run` called only once, a cluster keeps its data under", function
 		rejoin = RUN .. "systemctl daemon-reload; systemctl restart etcd" .. FINISH,
 	})
 
+	local start = manual.block("guides/templates.md", "systemctl restart etcd")
+	lifecycle.it("the guide's whole unit", {
+		policy = whole_job("/etc/systemd/system/etcd.service", "unit"), events = { "reboot_all", "lost_disk", "late_mount" },
+		setup = "mkdir -p /etc/etcd-bootstrap/templates\nmv /etc/etcd-bootstrap.lua /etc/etcd-bootstrap/policy.lua\n"
+			.. manual.save("/etc/etcd-bootstrap/templates/unit.lua", manual.block("guides/templates.md", "guard.service")) .. start,
+		rejoin = start,
+	})
+
 	lifecycle.it("the upstart output", {
 		image = manual.UPSTART, policy = whole_job("/etc/init/etcd.conf", "upstart"), events = WITH_LATE_MOUNT,
 		setup = RUN .. "initctl start etcd" .. FINISH,

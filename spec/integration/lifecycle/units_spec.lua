@@ -32,5 +32,16 @@ describe("a cluster keeps its data under", function()
 	lifecycle.it("the guide's upstart job", {
 		image = manual.UPSTART, policy = WITH_FINISH,
 		setup = manual.file(RUN_GUIDE, "/etc/init/etcd.conf") .. manual.block(RUN_GUIDE, "initctl start"),
+		events = { "reboot_one", "reboot_all", "lost_disk", "leave", "replacement" },
+		own_events = {
+			-- The job stops instead of calling `run` again, unless etcd has crashed on its way out.
+			leave = function(life)
+				local node = life.nodes[2]
+				life.ids[node.name] = nil
+				node:run [[until etcd-bootstrap leave; do sleep 1; done
+					until initctl status etcd | grep stop/ || journalctl -b | grep panic:; do sleep 0.2; done
+					initctl start etcd || true]]
+			end,
+		},
 	})
 end)
