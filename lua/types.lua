@@ -504,11 +504,14 @@ function Permit:take(action) end
 
 ---@class JobContext           what `run` has found out about a generated job's node
 ---@field volume string?       the mount point of the volume that holds the WAL
+---@field wal_volume boolean?  that volume does not hold the data directory
+---@field in_fstab boolean?    that volume is mounted at boot, and not by the job
+---@field requires_volume boolean?  nor does a drop-in or an override have a command that could attach it
 ---@field plain_directory boolean?  the data directory is no symbolic link
----@field in_fstab boolean?    that volume is mounted at boot
----@field pre_start boolean?   a drop-in or an override has a command that runs before etcd
 ---@field own_peers boolean?   etcd may get its peers from elsewhere than the guard's variables
----@field needs_no_fence boolean?  the job may provide the data in a way that a fence would defeat
+---@field mounts_unfenced boolean?  the job mounts the volume in a way that a fence would defeat
+---@field copies boolean?      the job may copy, move or link the data into place
+---@field fences_again boolean?  a drop-in's ExecStartPre= may mount the volume over the fence
 
 ---@class Want                 what a registrar is to make known
 ---@field cluster_id Id        of the cluster with quorum

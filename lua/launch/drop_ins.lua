@@ -26,9 +26,17 @@ end
 function drop_ins.texts(path)
 	local texts, files = {}, find(path)
 	for i, name in ipairs(check.sorted(files)) do
-		texts[i] = (fs.read(files[name]) or ""):gsub("\n[ \t]*[#;][^\n]*", ""):gsub("\\\r?\n", " ")
+		texts[i] = (fs.read(files[name]) or ""):gsub("\r\n?", "\n"):gsub("\n[ \t]*[#;][^\n]*", ""):gsub("\\\n", " ")
 	end
 	return texts
+end
+
+---Returns whether a unit's drop-ins clear a list, such as Environment.
+---@param path string  of the unit file
+---@param key string
+---@return boolean
+function drop_ins.clear(path, key)
+	return (table.concat(drop_ins.texts(path), "\n") .. "\n"):find("\n[ \t]*" .. key .. "[ \t]*=[ \t]*\n") ~= nil
 end
 
 ---Returns the commands that a unit's drop-ins assign, by key, such as ExecStartPre. Unreadable files are skipped.

@@ -37,10 +37,6 @@ local function intermediary(command, texts)
 	return not is_etcd_itself(command) and command or nil
 end
 
-local function clears_environment(drop_in)
-	return (drop_in .. "\n"):find "\n%s*Environment%s*=[ \t\r]*\n"
-end
-
 ---Logs what the start guard cannot cover in the outputs that were just written.
 ---@param run Run
 ---@param config Config
@@ -53,7 +49,7 @@ function generated_job.report_unguarded(run, config, texts)
 	if not run.place.path and sample_output.has_job(run.policy) then warn "the policy sets etcd.data_dir = false" end
 	if not tables.any(texts, guard.has_script) then return end
 	for path, text in pairs(texts) do
-		if text:find "START_GUARD=" and tables.any(drop_ins.texts(path), clears_environment) then
+		if text:find "START_GUARD=" and drop_ins.clear(path, "Environment") then
 			return warn "a drop-in clears Environment=, which holds the guard"
 		end
 	end

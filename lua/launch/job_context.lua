@@ -7,6 +7,7 @@ local fs = require "core.fs"
 local guard = require "util.template.guard"
 local mounts = require "etcd.storage.mounts"
 local paths = require "util.paths"
+local quote = require "util.template.quote"
 local tables = require "util.tables"
 local template = require "config.template"
 local version = require "etcd.version"
@@ -17,18 +18,19 @@ local MAX_SCRIPT = 64 << 10 -- bytes
 
 local OWN_PEERS = { "%-config%-file", "ETCD_CONFIG_FILE", "%-%-env%-file", "%-initial%-cluster[= ]",
 	"ETCD_INITIAL_CLUSTER=" }
-local MOUNTS = { "%f[%w]mount%s", "BindPaths=", "%-%-volume", "%s%-v%s" }
-local PROVIDES_DATA = { "%f[%w-]mount%s", "%f[%w]cp%s", "%f[%w]mv%s", "%f[%w]ln%s", "%f[%w]rsync%s", "%f[%w]tar%s" }
-local TESTS_EMPTINESS = { "%f[%w]ls%s", "%f[%w]find%s", "%f[%w]rmdir%s", "/%*", "[[t!]%s+%-d%s" }
+local TESTS_CONTENTS = { "%f[%w]ls%s", "%f[%w]find%s", "%f[%w]rmdir%s", "/%*", "[[t!]%s+%-[de]%s" }
+local PRE_START = { "\n%s*ExecStartPre%s*=", "\n%s*pre%-start%s" }
+local MAY_LACK_SHELL = { "NoExecPaths=", "RootDirectory=", "RootImage=" }
 
 local function mentions(text, patterns)
 	return tables.any(patterns, function(pattern) return text:find(pattern) end)
 end
 
+-- Returns a small text file without its comments, and whether it is a script.
 local function read_script(path)
 	local stat = path and fs.stat(path, { follow = true })
 	local text = stat and stat.type == "file" and stat.size > 0 and stat.size <= MAX_SCRIPT and fs.read(path) or ""
-	return text:find "\0" and "" or (("\n" .. text):gsub("\n[ \t]*#[^\n]*", ""))
+	return text:find "\0" and "" or (("\n" .. text):gsub("\n[ \t]*#[^\n]*", "")), text:find "^#!" ~= nil
 end
 
 -- Returns the text of a unit's drop-ins, or of an upstart job's override.
@@ -37,18 +39,52 @@ local function additions(path)
 	return path:find "%.conf$" and read_script((path:gsub("conf$", "override"))) or ""
 end
 
--- Returns the job's commands, with the scripts and other text files that they name.
-local function commands(argv, added)
-	local texts = { table.concat(argv, " "), added, read_script(version.path(argv[1])) }
-	for path in (texts[1] .. "\n" .. added):gmatch "/[^%s\0\"';]+" do table.insert(texts, read_script(path)) end
+-- Returns a text together with the scripts and other text files that it names, to this depth.
+local function with_named_files(text, depth, seen)
+	local texts = { text }
+	for path in (depth > 0 and text or ""):gmatch "/[^%s%c\"';)]+" do
+		if not seen[path] then
+			seen[path] = true
+			local named, is_script = read_script(path)
+			table.insert(texts, with_named_files(named, is_script and depth - 1 or 0, seen))
+		end
+	end
 	return table.concat(texts, "\n")
 end
 
--- A drop-in that is installed later may pass such a file to etcd.
-local function has_settings_file(config, specs)
+-- Returns whether one of these programs is called with one of these paths, or a variable, as its last argument.
+---@param programs string  separated by spaces
+---@param targets string[]
+local function has_command(text, programs, targets)
+	for _, target in ipairs(targets) do text = text:gsub(assert(quote.sh(target)):gsub("%p", "%%%0"), "$path") end
+	for program in programs:gmatch "%S+" do
+		for arguments in text:gmatch("%f[%w._]" .. program .. "[ \t]([^\n;|&>]*)") do
+			local last = (arguments:gsub(" 2$", ""):gsub("[\"']", ""):match "%f[^%s\0](%S+)%s*$" or "")
+			if last:find "^%$" or tables.contains(targets, mounts.plain(last)) then return true end
+		end
+	end
+	return false
+end
+
+-- SOURCE:VOLUME is how BindPaths= and container runtimes map a directory.
+local function mounts_volume(text, volume)
+	local source = text:match("%f[^%s=\"']([^%s=\"']+):" .. volume:gsub("%p", "%%%0") .. "%f[%s:\"'\0]")
+	return source and source ~= volume or has_command(text, "mount", { volume, "-a" })
+end
+
+local function copies_data(text, data, wal)
+	local targets = { data }
+	for last in (wal .. "/"):gmatch "()./" do table.insert(targets, wal:sub(1, last)) end
+	return has_command(text, "cp mv ln rsync tar", targets)
+end
+
+-- Returns whether etcd reads another output. Two formats have no other use, even if no command names them yet.
+local function reads_output(text, config, specs)
 	return tables.any(specs, function(spec)
-		local text = spec.path ~= "-" and spec.template ~= "json" and template.render(spec.template, config)
-		return text and not guard.is_in(text) and text:lower():find "initial[_-]cluster"
+		if spec.path == "-" then return false end
+		local named = text:find(spec.path, 1, true) and template.render(spec.template, config)
+		return spec.template == "yaml" or spec.template == "docker"
+			or named and not guard.is_in(named) and named:lower():find "initial[_-]cluster"
 	end)
 end
 
@@ -64,20 +100,28 @@ end
 ---@return JobContext
 function job_context.inspect(config, path, specs)
 	local mountinfo, added = fs.read("/proc/self/mountinfo", 16 << 20) or "", additions(path)
-	local wal_dir, text = config.wal_dir or config.env.ETCD_WAL_DIR, commands(config.exec or { "etcd" }, added)
-	local data = mounts.plain(config.env.ETCD_DATA_DIR)
-	local wal = paths.absolute(wal_dir or data .. "/member/wal")
-	local volume = wal and mounts.holding(mountinfo, paths.resolved(wal))
-	local in_fstab = volume and mounted_at_boot(volume)
-	return {
+	local function volume_of(directory)
+		return mounts.holding(mountinfo, paths.resolved(paths.absolute(directory) or directory))
+	end
+	local argv, data = config.exec or { "etcd" }, mounts.plain(config.env.ETCD_DATA_DIR)
+	local wal = config.wal_dir or config.env.ETCD_WAL_DIR or data .. "/member/wal"
+	local commands = table.concat({ table.concat(argv, " "), added, (read_script(version.path(argv[1]))) }, "\n")
+	local text, volume = with_named_files(commands, 2, { [path] = true }), volume_of(wal)
+	local mounted_by_job, pre_start = volume and mounts_volume(text, volume), mentions(added, PRE_START)
+	local has_shell = not mentions(added, MAY_LACK_SHELL) and not drop_ins.clear(path, "Environment")
+	---@type JobContext
+	local job = {
 		volume = volume,
+		wal_volume = volume and volume ~= volume_of(data),
+		in_fstab = volume and not mounted_by_job and mounted_at_boot(volume),
 		plain_directory = (fs.stat(data) or {}).type ~= "link",
-		in_fstab = in_fstab,
-		pre_start = mentions(added, { "\n%s*ExecStartPre%s*=", "\n%s*pre%-start%s" }),
-		own_peers = config.env.ETCD_CONFIG_FILE ~= nil or mentions(text, OWN_PEERS) or has_settings_file(config, specs),
-		needs_no_fence = not in_fstab
-			and (wal_dir and mentions(text, MOUNTS) or mentions(text, PROVIDES_DATA) and mentions(text, TESTS_EMPTINESS)),
+		own_peers = config.env.ETCD_CONFIG_FILE ~= nil or mentions(text, OWN_PEERS) or reads_output(text, config, specs),
+		copies = copies_data(text, data, wal),
 	}
+	job.requires_volume = job.in_fstab and has_shell and not pre_start
+	job.mounts_unfenced = mounted_by_job and (job.wal_volume or mentions(text, TESTS_CONTENTS))
+	job.fences_again = pre_start and has_shell and (mounted_by_job or job.own_peers)
+	return job
 end
 
 return job_context

@@ -27,14 +27,10 @@ local INSTALL = [[
 WantedBy=multi-user.target
 ]]
 
--- A drop-in's ExecStartPre= runs after the guard, and may mount a volume over the fence. If only the fence can stop
--- etcd, this updates it once more, and then finds the program as systemd does, whatever the service's PATH is.
+-- A drop-in's ExecStartPre= runs after the guard. If it may mount the volume, the guard has to look once more.
 local FENCE_AGAIN = [[
 SyslogIdentifier=%s
-ExecStart=/bin/sh -c '\
-  /bin/sh -c "$$START_GUARD" update_fence; \
-  exec "$$(PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin command -v "$$0")" "$$@"' \
-  %s
+ExecStart=/bin/sh -c ${START_GUARD} update_fence_and_exec %s
 ]]
 
 -- A word of ExecStart=, where systemd also replaces $NAME, but in the first.
@@ -55,7 +51,7 @@ local function render(config, guard)
 	if not words then return nil, why, code end
 	local kind = words[1]:find "etcd$" and "notify" or "exec" -- etcd tells when it is up
 	local start = ("ExecStart=%s\n"):format(table.concat(words, " "))
-	if guard and config.job and config.job.pre_start and config.job.own_peers then
+	if guard and config.job and config.job.fences_again then
 		words[1] = words[1]:gsub("%$", "$$")
 		start = FENCE_AGAIN:format(words[1]:match '([%w_.-]*)"?$', table.concat(words, " "))
 	end

@@ -4,10 +4,10 @@ local template = require "sdk.template"
 
 local HEAD = [[
 description "etcd (configured by etcd-bootstrap)"
+limit nofile 65536 65536
 start on runlevel [2345]
 stop on runlevel [!2345]
 respawn
-limit nofile 65536 65536
 ]]
 
 -- Upstart passes an exec line that contains quotes to a shell; quote.upstart is safe for both.

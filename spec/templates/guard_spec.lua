@@ -94,12 +94,12 @@ describe("the start guard", function()
 		end
 
 		it(("of %s has short lines, and is a whole shell program, whatever the node is like"):format(name), function()
-			for bits = 0, 63 do
+			for bits = 0, 127 do
 				local config = configuration "/var/lib/etcd"
 				local function bit(n, value) return bits >> n & 1 == 1 and (value or true) or nil end
 				config.member_id, config.claimed = etcd.decimal "8d87ac79ec66d5f4", bit(0, 1798892002)
-				config.job = { volume = bit(1, "/var"), pre_start = bit(2), own_peers = bit(3), needs_no_fence = bit(4),
-					in_fstab = not bit(4) and bit(5) }
+				config.job = { volume = bit(1, "/var"), fences_again = bit(2), copies = bit(2), own_peers = bit(3),
+					mounts_unfenced = bit(4), in_fstab = bit(5), requires_volume = bit(5), wal_volume = bit(6) }
 				local job = assert(template.render(name, config))
 				for line in job:gmatch "[^\n]+" do assert(#line:gsub("\t", "    ") <= 120, line) end
 				assert.equal(config.claimed ~= nil, job:find "has_never_started" ~= nil)

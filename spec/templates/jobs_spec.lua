@@ -146,7 +146,8 @@ for name in pairs(START) do
 						elseif event == 3 and has_wal(node) then
 							lose_disk(node)
 						elseif event > 4 then
-							assert.equal(prepared or has_wal(node), start(node, loaded), ("seed %d, life %d, step %d"):format(SEED, life, step))
+							local outdated = node.own_peers and loaded ~= saved
+							assert.equal(prepared and not outdated or has_wal(node), start(node, loaded), ("seed %d, life %d, step %d"):format(SEED, life, step))
 							if sees == "never" and prepared then saved = run(node) end -- as `run` advises
 						end
 						if math.random(4) == 1 then STOP[name](loaded) end -- otherwise the power has failed
@@ -216,6 +217,7 @@ for name in pairs(START) do
 			lose_disk(node)
 			mount(node, here.dir .. "/root")
 			assert.is_false(start(node, job))
+			assert.is_false(start(node, render(node, "existing"))) -- a rewritten job has another record
 		end)
 
 		for kind, backup in pairs { ["another bootstrap"] = false, ["a restore"] = { name = "b" } } do

@@ -30,23 +30,26 @@ local REFUSAL = "refusing to start etcd as member %s: found no WAL, and no claim
 local RECORDS = "/etc/etcd-start-guard"
 
 local COMMENT = [[
-# Start guard: a member that votes without its data can lose writes. etcd starts on its WAL, or once as a new member.
-# Otherwise it exits and is retried, until the volume is mounted or `etcd-bootstrap run --no-exec` writes a new job.
+# The start guard keeps a member from voting with an empty disk: after its first start, etcd starts only on its data.
+# Without that, etcd exits and is retried until you mount the volume, or rejoin as report_missing_data below says.
 ]]
 
 -- The guard runs as root, and reaches etcd through its record, so a drop-in may change the user and the command.
-local SERVICE = COMMENT .. [[
+local SERVICE = [[
 ExecStartPre=-+/bin/sh -c ${START_GUARD} choose_peers
-ExecStartPre=-+/bin/sh -c ${START_GUARD} update_fence
+%sExecStartPre=-+/bin/sh -c ${START_GUARD} update_fence
 ExecStartPost=-+/bin/sh -c ${START_GUARD} record_state
 ExecStopPost=-+/bin/sh -c ${START_GUARD} after_stop
 EnvironmentFile=-%s
+]]
+local REQUIRE_VOLUME = "ExecStartPre=+/bin/sh -c ${START_GUARD} require_volume\n"
+local PROGRAM = [[
 Environment='START_GUARD=\
   %s \
-  "$0"'
+  "$0" "$@"'
 ]]
 
--- The fence is not in the script, which an override may replace.
+-- An override may replace the pre-start or the script, so each updates the fence.
 local UPSTART = COMMENT .. [[
 pre-start script
 %s
@@ -99,57 +102,64 @@ end
 -- Returns the conditions of start_guard.sh. A fence could hold back data that the job has yet to mount. So it needs
 -- evidence that the data is lost, or that etcd would get its peers.
 ---@param config Config
----@param manager "systemd"|"upstart"
+---@param form GuardForm
 ---@return table<string, any>
-local function conditions(config, manager)
+local function conditions(config, form)
 	local job = config.job or {}
-	local always = job.own_peers and not (job.needs_no_fence and job.volume)
+	local awaits_volume, spares_database = job.volume and not job.in_fstab, not (job.own_peers or job.wal_volume)
+	local always = job.own_peers and not job.mounts_unfenced or not (awaits_volume or spares_database)
 	return {
-		[manager] = true,
+		[form] = true,
+		systemd = form ~= "upstart",
 		claimed = config.claimed,
-		fences_first_start = config.claimed and not job.needs_no_fence,
-		spares_first_start = config.claimed and job.needs_no_fence and job.own_peers,
+		reads_variables = not job.own_peers,
+		fences_first_start = config.claimed and not job.mounts_unfenced,
+		spares_first_start = config.claimed and job.mounts_unfenced,
 		always_fences = always,
-		fences_lost_data = not always and (job.own_peers or not job.needs_no_fence),
-		checks_peers = not always and not job.needs_no_fence,
-		awaits_volume = job.volume and not job.in_fstab,
+		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),
+		checks_peers = not always and not job.mounts_unfenced,
+		awaits_volume = awaits_volume,
+		spares_database = spares_database,
 		may_be_link = not job.plain_directory,
-		spares_database = not job.own_peers,
 	}
 end
 
----@alias GuardProgram fun(manager: "systemd"|"upstart", functions: string[]): string[]
+---@alias GuardForm "unit"|"upstart"|"script"
+---@alias GuardProgram fun(form: GuardForm, functions: string): string[]
 
 -- Returns the lines that define and call these functions, which `sh -e` must not interrupt.
 ---@param program GuardProgram
-local function calling(program, manager, functions)
-	local lines = program(manager, functions)
-	for _, name in ipairs(functions) do table.insert(lines, name .. " || true") end
+local function calling(program, form, functions)
+	local lines = program(form, functions)
+	for name in functions:gmatch "%S+" do table.insert(lines, name .. " || true") end
 	return lines
 end
 
 ---@param program GuardProgram
-local function service(program, record)
-	local functions = { "choose_peers", "update_fence", "record_state", "after_stop" }
-	local lines = shell_program.terminate(program("systemd", functions))
+---@param job JobContext
+local function service(program, job, record)
+	local settings = SERVICE:format(job.requires_volume and REQUIRE_VOLUME or "", record)
+	local callers = settings .. (job.fences_again and "update_fence_and_exec" or "")
+	local lines = shell_program.terminate(program("unit", callers))
 	for i, line in ipairs(lines) do
 		lines[i] = line:gsub("^\t+", function(tabs) return ("  "):rep(#tabs) end):gsub("[\\']", "\\%0"):gsub("%%", "%%%%")
 			:gsub("%c", function(character) return ("\\x%02x"):format(character:byte()) end)
 	end
-	return SERVICE:format(record, table.concat(lines, " \\\n  "))
+	return COMMENT .. settings .. PROGRAM:format(table.concat(lines, " \\\n  "))
 end
 
 ---@param program GuardProgram
 ---@param job JobContext
 local function upstart(program, job)
-	local function stanza(...) return "\t" .. table.concat(calling(program, "upstart", { ... }), "\n\t") end
-	return UPSTART:format(stanza("pause_without_data", "update_fence"), stanza "remove_fence",
-		stanza("choose_peers", job.pre_start and "update_fence" or nil))
+	local function stanza(functions) return "\t" .. table.concat(calling(program, "upstart", functions), "\n\t") end
+	return UPSTART:format(stanza "stay_below_respawn_limit update_fence", stanza "record_wal remove_fence",
+		stanza(job.requires_volume and job.own_peers and "choose_peers require_volume update_fence"
+			or "choose_peers update_fence"))
 end
 
 ---@param program GuardProgram
 local function script(program)
-	local lines = shell_program.terminate(calling(program, "systemd", { "guard_etcd" }))
+	local lines = shell_program.terminate(calling(program, "script", "guard_etcd"))
 	for i, line in ipairs(lines) do lines[i] = line:gsub("^\t+", "") end
 	return table.concat(lines, " "):sub(1, -2)
 end
@@ -172,13 +182,14 @@ function guard.render(config, render)
 		if not quoted then return nil, "the start guard: " .. message, code end
 		values[key] = value:find "^[%w/_.=:,@+-]+$" and value or quoted
 	end
-	local function program(manager, functions)
-		values.path = functions[1] == "guard_etcd" and "" or "/no-data" -- users' scripts may read what guard.script exports
-		return shell_program.extract(require "util.template.start_guard", functions, conditions(config, manager), values)
+	local function program(form, functions)
+		values.path = form == "script" and "" or "/no-data" -- users' scripts may read what guard.script exports
+		return shell_program.extract(require "util.template.start_guard", functions, conditions(config, form), values)
 	end
 	return render(with_wal_variable(config), {
-		service = service(program, record), upstart = upstart(program, job), script = script(program), record = record,
-		test = TEST:format(quote.sh(wal), member), refusal = assert(quote.sh(REFUSAL:format(member, wal))), member = member,
+		service = service(program, job, record), upstart = upstart(program, job), script = script(program),
+		test = TEST:format(quote.sh(wal), member), refusal = assert(quote.sh(REFUSAL:format(member, wal))),
+		record = record, member = member,
 	})
 end
 

@@ -19,7 +19,7 @@ end
 
 ---Returns the lines that define these functions and whatever they use, in the file's order and without comments.
 ---@param source string
----@param functions string[]
+---@param functions string  a text that names them
 ---@param conditions table<string, any>
 ---@param values table<string, string>  shell words, for the placeholders @name
 ---@return string[]
@@ -32,7 +32,7 @@ function shell_program.extract(source, functions, conditions, values)
 		unused[name] = nil
 		for word in table.concat(definition, " "):gmatch "%$?[%l_]+" do use(word) end
 	end
-	for _, name in ipairs(functions) do use(name) end
+	for name in functions:gmatch "[%l_]+" do use(name) end
 	for _, definition in ipairs(all) do
 		for _, line in ipairs(unused[definition.name] and {} or definition) do
 			table.insert(lines, (line:gsub("@(%l+)", values)))

@@ -4,7 +4,7 @@
 # Invariant: etcd creates a WAL only for a member's first start, and intact data starts.
 #
 # A job cannot know what etcd will see at a path, because a drop-in, a wrapper or a container may still mount the
-# volume. So the guard never refuses a start. It makes etcd exit by itself, in two ways that leave no files behind:
+# volume. So the guard lets the command run, and makes etcd exit by itself, in two ways that leave no files behind:
 #
 #	Without peers, etcd starts only on a WAL. That works at any path, if etcd reads the job's variables.
 #	Behind the fence (see etcd/storage/fence.lua), etcd exits. That needs no variables, but only works at this path.
@@ -15,9 +15,10 @@
 data=@data
 wal=@wal
 claim=$wal/claim.json
+fence_file=$data/proxy
 member=@member
 record=@record
-no_peers=@self
+only_self=@self
 
 # Fails if it cannot save its choice for systemd.
 choose_peers() {
@@ -27,23 +28,30 @@ choose_peers() {
 	elif has_first_start_claim; then
 		allow_first_start
 	elif has_never_started; then # if claimed
-		guard_log "found no claim in $wal for the first start. If etcd exits, mount the volume." # if claimed
-		guard_log "If it starts, repeat etcd-bootstrap run --no-exec and load the new job, to guard it." # if claimed
+		report_missing_data # if claimed
+		guard_log "If etcd starts anyway, it is unguarded until you repeat that run and reload." # if claimed
 	else
-		guard_log "found no WAL in $wal. If etcd exits, mount the volume."
-		guard_log "If the data is lost, repeat etcd-bootstrap run --no-exec and load the new job, to rejoin."
+		report_missing_data
 		make_etcd_exit_without_wal
 	fi
 }
 
+report_missing_data() {
+	guard_log "found no WAL in $wal. If etcd exits, mount the volume."
+	guard_log "If the data is lost, stop etcd, and repeat etcd-bootstrap run --no-exec with your policy."
+	guard_log "That replaces the member. Then reload and start etcd, and call etcd-bootstrap finish."
+}
+
+# Another member's claim is safe only if etcd gets the state that the guard has chosen.
 update_fence() {
 	remove_fence
-	if has_wal || has_first_start_claim; then
+	if has_wal || has_own_claim; then
 		create_record "$record" # if upstart
 		return
-	elif has_never_started; then # if fences_first_start
-		volume_covers_claim || make_etcd_exit_at_fence # if fences_first_start
-	elif has_never_started; then # if spares_first_start
+	elif has_first_start_claim && test "${ETCD_INITIAL_CLUSTER_STATE:-}" = existing; then # if reads_variables
+		return # if reads_variables
+	elif has_never_started; then # if claimed
+		mount_hides_claim || make_etcd_exit_at_fence # if fences_first_start
 		return # if spares_first_start
 	elif data_is_lost; then # if fences_lost_data
 		make_etcd_exit_at_fence # if fences_lost_data
@@ -52,6 +60,27 @@ update_fence() {
 	else # if always_fences
 		make_etcd_exit_at_fence # if always_fences
 	fi
+}
+
+# An empty disk could be mounted over the fence just before etcd looks. /etc/fstab shows that the job need not mount it.
+require_volume() {
+	has_wal || has_first_start_claim && return
+	has_never_started && return # if claimed
+	etcd_still_gets_peers || return 0 # if reads_variables
+	mountpoint -q @volume || exit 1
+}
+
+# A drop-in's ExecStartPre= runs after the guard, and may mount a volume over the fence, or over a claim that the guard
+# has accepted. The program is found as systemd finds it, whatever the service's PATH is.
+update_fence_and_exec() {
+	if has_first_start_claim || test "$(grep -cs CLUSTER= "$record")" = 0; then
+		remove_fence
+	else
+		update_fence
+	fi
+	program=$(PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin command -v "$1") || program=$1
+	shift
+	exec "$program" "$@"
 }
 
 # A drop-in or a wrapper may have mounted the volume by now. If a drop-in has replaced ExecStartPre=, the next start gets
@@ -64,8 +93,12 @@ record_state() {
 # If the claim remains, the first start has failed. A command that has succeeded may have left etcd in the background.
 after_stop() {
 	record_state
-	! has_wal && has_first_start_claim && test "$(claimed member_id)" = "$member" && rm -f "$record"
-	test "$SERVICE_RESULT" = success || remove_fence
+	! has_wal && has_own_claim && rm -f "$record"
+	test "$SERVICE_RESULT ${EXIT_CODE:-}" = "success exited" || remove_fence
+}
+
+record_wal() {
+	has_wal && create_record "$record"
 }
 
 # For guard.script, which is the same text in each of a unit's commands.
@@ -83,25 +116,31 @@ guard_etcd() {
 	record=$found
 }
 
-# Upstart does not reread a started job, so the job restarts itself once `run` has rewritten it for another member.
 # Without its data, etcd exits at once. The pause keeps that within the respawn limit, so that a late mount is found.
-pause_without_data() {
+stay_below_respawn_limit() {
 	has_wal && return
 	test "$(claimed member_id)" = "$member" && return
+	restart_if_job_was_rewritten
+	sleep 2
+}
+
+# Upstart does not reread a started job, so the job restarts itself once `run` has rewritten it for another member.
+restart_if_job_was_rewritten() {
 	job=${UPSTART_CONFDIR:-/etc/init}/$UPSTART_JOB.conf
 	if test -r "$job" && ! grep -q "$member" "$job"; then
 		trap "" HUP
 		(sleep 2 && initctl start "$UPSTART_JOB") >/dev/null 2>&1 &
 		exit 1
 	fi
-	sleep 2
 }
 
 # etcd ignores both variables, unless a mount hides this WAL from it.
 restart_from_wal() {
 	touch "$record.wal" 2>/dev/null
-	grep -qs replaced "$data/proxy" && guard_log "etcd will exit: its cluster was replaced. See $data/proxy"
-	set_overrides ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER="$no_peers"
+	if test -f "$fence_file" && ! grep -qsx "no data" "$fence_file"; then
+		guard_log "etcd will exit because of $fence_file. etcd-bootstrap run --no-exec names the next step."
+	fi
+	set_overrides ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER="$only_self"
 }
 
 allow_first_start() {
@@ -114,23 +153,22 @@ allow_first_start() {
 
 # etcd parses this list only if it has no WAL. It rejects a path in the URL before it has created any file.
 make_etcd_exit_without_wal() {
-	set_overrides ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER="$no_peers@path"
+	set_overrides ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER="$only_self@path"
 }
 
 # A directory that the job may not read can have a WAL. A link that is missing may still be created.
 make_etcd_exit_at_fence() (
-	exec >/dev/null 2>&1
 	LC_ALL=C stat "$wal/." 2>&1 | grep "Permission denied" && return
 	test -d "$data" || return # if may_be_link
-	cd / && enter_directory "$data" || return
+	cd / && enter_directory "$data" 1700 || return
 	set -o noclobber
 	ls -d proxy || echo "no data" >proxy || rm proxy
-)
+) >/dev/null 2>&1
 
 remove_fence() (
-	test -f "$data/proxy" && grep -qsx "no data" "$data/proxy" && rm -f "$data/proxy" || return
+	test -f "$fence_file" && grep -qsx "no data" "$fence_file" && rm -f "$fence_file" || return
 	directory=$data
-	while test "$(stat -c %a "$directory")" = 1711 && rmdir "$directory" 2>/dev/null; do
+	while was_created_by_guard "$directory" && rmdir "$directory" 2>/dev/null; do
 		directory=$(dirname "$directory")
 	done
 )
@@ -146,9 +184,12 @@ has_wal() {
 # Another member's claim to join counts too, because the job that `run` wrote for that member may not be loaded. A claim
 # that is older than a WAL was only hidden by a mount. The data of a restore claim is not installed yet.
 has_first_start_claim() {
-	# shellcheck disable=SC3013 # dash, bash and BusyBox have -nt
-	test "$record.wal" -nt "$claim" && return 1
+	test -z "$(find @records/ -name "$member*.wal" -newer "$claim" 2>/dev/null)" || return
 	test "$(claimed kind)" = join || test "$(claimed kind) $(claimed member_id)" = "founding $member"
+}
+
+has_own_claim() {
+	has_first_start_claim && test "$(claimed member_id)" = "$member"
 }
 
 # The record exists once any job has found the claim, or this one a WAL. A user who cannot keep a record, but may write
@@ -160,7 +201,7 @@ has_never_started() {
 }
 
 # `run` was called before this volume was mounted.
-volume_covers_claim() (
+mount_hides_claim() (
 	directory=@home
 	volume=@volume
 	until mountpoint -q "$directory"; do
@@ -178,7 +219,7 @@ data_is_lost() {
 # systemd has read the record again by now. Upstart's script has yet to withhold the peers, unless it is overridden.
 etcd_still_gets_peers() {
 	test -n "${ETCD_CONFIG_FILE:-}" && return
-	test "${ETCD_INITIAL_CLUSTER:-}" != "$no_peers@path" # if systemd
+	test "${ETCD_INITIAL_CLUSTER:-}" != "$only_self@path" # if unit
 	grep -Eqs "^[[:blank:]]*(exec|script)" "${UPSTART_CONFDIR:-/etc/init}/$UPSTART_JOB.override" # if upstart
 }
 
@@ -203,11 +244,15 @@ claimed() {
 
 # Another user's link must not lead into a directory of root's. The mode marks the directories that remove_fence deletes.
 enter_directory() {
-	test "$1" = / || enter_directory "$(dirname "$1")" || return
-	created=$(mkdir -m 1711 "./$(basename "$1")" && echo yes)
+	test "$1" = / || enter_directory "$(dirname "$1")" 1711 || return
+	created=$(mkdir -m "$2" "./$(basename "$1")" && echo yes)
 	cd -P "./$(basename "$1")" || return
 	test "$PWD" = "$1" || test "$(stat -c %u "$OLDPWD")" = 0 || test "$(stat -c %u .)" != 0 || return
 	test -z "$created" || test -n "$(ls -A)" || chown "$(stat -c %u:%g ..)" . || true
+}
+
+was_created_by_guard() {
+	stat -c %a "$1" | grep -Eqx "[13](700|711)"
 }
 
 guard_log() {

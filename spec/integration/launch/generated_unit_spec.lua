@@ -41,9 +41,9 @@ local function third_node(w, setup)
 	return job_node.new(w, "c", setup)
 end
 
-local function only_node(w)
+local function only_node(w, setup)
 	w:list { "a" }
-	local node = job_node.new(w, "a", {})
+	local node = job_node.new(w, "a", setup or {})
 	node:command(0, "run", "--no-exec")
 	node:load()
 	return node
@@ -67,10 +67,38 @@ describe("a generated unit", function()
 		end)
 	end
 
+	world.it("keeps the old member's unit off a new claim if /etc is read-only", function(w)
+		w:list { "a", "b", "c" }
+		local node = job_node.new(w, "c", { read_only = true })
+		w:boot_all "a b"
+		node:command(0, "run", "--no-exec")
+		node:load()
+		node:reboot()
+		w:settle "a b c"
+		w:must_put("a", "key", "value")
+		lose_disk(node)
+		local old = world.read(node.job)
+		node:command(0, "run", "--no-exec")
+		world.write(node.job, old)
+		world.invariant(assert.equal, "down", node:reboot())
+		join(node)
+		w:stop "c"
+	end)
+
+	world.it("does not run a command with its own peers before a volume in /etc/fstab is mounted", function(w)
+		local node = only_node(w, { fstab = true, drop_in = "EnvironmentFile=" })
+		assert.equal("created", node:reboot())
+		node:power_off()
+		node:load "ExecStart=\nExecStart=touch $NODE/started"
+		assert.equal("down", node:start())
+		assert.is_nil((fs.stat(node.dir .. "/started")))
+		w:stop "a"
+	end)
+
 	world.it("makes its first start on a volume that covers the claim", function(w)
 		local node = only_node(w)
 		world.invariant(assert.equal, "down", node:start())
-		assert.matches("found no claim.*proxy", node:log())
+		assert.matches("found no WAL.*proxy", node:log())
 		lose_disk(node) -- as if `run` had been called before the mount
 		assert.equal("created", node:reboot())
 		w:must_put("a", "key", "value")
