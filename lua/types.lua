@@ -506,7 +506,7 @@ function Permit:take(action) end
 ---@field volume string?       the mount point of the volume that holds the WAL
 ---@field wal_volume boolean?  that volume does not hold the data directory
 ---@field in_fstab boolean?    that volume is mounted at boot, and not by the job
----@field requires_volume boolean?  nor does a drop-in or an override have a command that could attach it
+---@field requires_volume boolean?  moreover, no command of the job mounts anything
 ---@field plain_directory boolean?  the data directory is no symbolic link
 ---@field own_peers boolean?   etcd may get its peers from elsewhere than the guard's variables
 ---@field mounts_unfenced boolean?  the job mounts the volume in a way that a fence would defeat

@@ -19,7 +19,6 @@ local MAX_SCRIPT = 64 << 10 -- bytes
 local OWN_PEERS = { "%-config%-file", "ETCD_CONFIG_FILE", "%-%-env%-file", "%-initial%-cluster[= ]",
 	"ETCD_INITIAL_CLUSTER=" }
 local TESTS_CONTENTS = { "%f[%w]ls%s", "%f[%w]find%s", "%f[%w]rmdir%s", "/%*", "[[t!]%s+%-[de]%s" }
-local PRE_START = { "\n%s*ExecStartPre%s*=", "\n%s*pre%-start%s" }
 local MAY_LACK_SHELL = { "NoExecPaths=", "RootDirectory=", "RootImage=" }
 
 local function mentions(text, patterns)
@@ -52,11 +51,20 @@ local function with_named_files(text, depth, seen)
 	return table.concat(texts, "\n")
 end
 
+-- Returns commands without continuations, comments, messages and mount options, and with constant paths filled in.
+local function simplified(text)
+	local constants = {}
+	for name, path in text:gmatch "%f[%w_]([%a_][%w_]*)=[\"']?(/[%w/_.-]*)[\"']?%f[%s;]" do constants[name] = path end
+	return (text:gsub("\\\n", " "):gsub("[ \t]#[^\n]*", ""):gsub("%f[%w]echo [^\n;|&]*", ""):gsub(" %-o [%w,=_-]+", "")
+		:gsub("%${([%w_]+)}", constants):gsub("%$([%w_]+)", constants))
+end
+
 -- Returns whether one of these programs is called with one of these paths, or a variable, as its last argument.
 ---@param programs string  separated by spaces
 ---@param targets string[]
 local function has_command(text, programs, targets)
 	for _, target in ipairs(targets) do text = text:gsub(assert(quote.sh(target)):gsub("%p", "%%%0"), "$path") end
+	text = simplified(text):gsub("(tar[^\n;|&]* %-C %S+)", "%1;")
 	for program in programs:gmatch "%S+" do
 		for arguments in text:gmatch("%f[%w._]" .. program .. "[ \t]([^\n;|&>]*)") do
 			local last = (arguments:gsub(" 2$", ""):gsub("[\"']", ""):match "%f[^%s\0](%S+)%s*$" or "")
@@ -107,8 +115,9 @@ function job_context.inspect(config, path, specs)
 	local wal = config.wal_dir or config.env.ETCD_WAL_DIR or data .. "/member/wal"
 	local commands = table.concat({ table.concat(argv, " "), added, (read_script(version.path(argv[1]))) }, "\n")
 	local text, volume = with_named_files(commands, 2, { [path] = true }), volume_of(wal)
-	local mounted_by_job, pre_start = volume and mounts_volume(text, volume), mentions(added, PRE_START)
-	local has_shell = not mentions(added, MAY_LACK_SHELL) and not drop_ins.clear(path, "Environment")
+	local mounted_by_job, pre_start = volume and mounts_volume(text, volume), added:find "\n%s*ExecStartPre%s*="
+	local has_shell = not mentions(added, MAY_LACK_SHELL)
+	local tests_contents = mentions(text, TESTS_CONTENTS) and not text:find "mountpoint%s"
 	---@type JobContext
 	local job = {
 		volume = volume,
@@ -118,9 +127,12 @@ function job_context.inspect(config, path, specs)
 		own_peers = config.env.ETCD_CONFIG_FILE ~= nil or mentions(text, OWN_PEERS) or reads_output(text, config, specs),
 		copies = copies_data(text, data, wal),
 	}
-	job.requires_volume = job.in_fstab and has_shell and not pre_start
-	job.mounts_unfenced = mounted_by_job and (job.wal_volume or mentions(text, TESTS_CONTENTS))
-	job.fences_again = pre_start and has_shell and (mounted_by_job or job.own_peers)
+	job.requires_volume = job.in_fstab and has_shell and not simplified(text):find "%f[%w]mount%s"
+	job.mounts_unfenced = mounted_by_job and (job.wal_volume or tests_contents)
+	-- A drop-in that is installed later may mount the volume too. The guard must not hold that back.
+	local holds_back = job.requires_volume and job.own_peers or config.claimed and job.wal_volume and not job.in_fstab
+	job.fences_again = has_shell and not added:find "\n%s*ExecStart%s*="
+		and (pre_start and (mounted_by_job or job.own_peers) or holds_back)
 	return job
 end
 

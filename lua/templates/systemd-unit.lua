@@ -27,10 +27,11 @@ local INSTALL = [[
 WantedBy=multi-user.target
 ]]
 
--- A drop-in's ExecStartPre= runs after the guard. If it may mount the volume, the guard has to look once more.
+-- A drop-in's ExecStartPre= runs after the guard. If it may mount the volume, the guard has to look once more. The
+-- `exec` is for a drop-in that clears Environment=.
 local FENCE_AGAIN = [[
 SyslogIdentifier=%s
-ExecStart=/bin/sh -c ${START_GUARD} update_fence_and_exec %s
+ExecStart=/bin/sh -c 'eval "$$START_GUARD"; exec "$$@"' update_fence_and_exec %s
 ]]
 
 -- A word of ExecStart=, where systemd also replaces $NAME, but in the first.

@@ -27,7 +27,13 @@ local CASES = {
 	["a drop-in that mounts"] = { "fences_again", drop_in = "\rExecStartPre=-$DIR/inner\r" },
 	["a unit that may have no shell"] = { "", drop_in = "ExecStartPre=+mount /vol\nNoExecPaths=/" },
 	["a volume that is mounted at boot"] = { "in_fstab requires_volume", fstab = FSTAB },
-	["a volume that a drop-in may attach"] = { "in_fstab", fstab = FSTAB, drop_in = "ExecStartPre=attach-disk" },
+	["a volume that a drop-in may mount"] = { "in_fstab", fstab = FSTAB, drop_in = "ExecStartPre=mount /dev/sdb" },
+	["a wait that must follow the drop-ins"] = { "fences_again in_fstab own_peers requires_volume", fstab = FSTAB, output = "yaml" },
+	["nothing in a variable with another path"] = { "", script = 'TLS=/run/tls\nmount -t tmpfs x "$TLS"\ncp /certs/* "${TLS}"' },
+	["nothing in a message"] = { "", script = '[ -d "$D/member" ] || echo "did you mount $D"' },
+	["nothing in a mount that tests with mountpoint"] = { "", script = "[ -d /vol ] || mkdir /vol; mountpoint /vol || mount /vol" },
+	["a mount over two lines"] = { "mounts_unfenced", script = "ls /vol/* || mount /dev/sdb \\\n /vol -o noatime # data" },
+	["an archive that is unpacked"] = { "copies", script = "tar -C /vol -xf /saved.tar" },
 	["nothing in a noauto entry"] = { "", fstab = "/dev/sdb /vol ext4 noauto\n" },
 }
 

@@ -115,6 +115,7 @@ local function conditions(config, form)
 		reads_variables = not job.own_peers,
 		fences_first_start = config.claimed and not job.mounts_unfenced,
 		spares_first_start = config.claimed and job.mounts_unfenced,
+		requires_volume = job.requires_volume,
 		always_fences = always,
 		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),
 		checks_peers = not always and not job.mounts_unfenced,
@@ -138,7 +139,7 @@ end
 ---@param program GuardProgram
 ---@param job JobContext
 local function service(program, job, record)
-	local settings = SERVICE:format(job.requires_volume and REQUIRE_VOLUME or "", record)
+	local settings = SERVICE:format(job.requires_volume and not job.fences_again and REQUIRE_VOLUME or "", record)
 	local callers = settings .. (job.fences_again and "update_fence_and_exec" or "")
 	local lines = shell_program.terminate(program("unit", callers))
 	for i, line in ipairs(lines) do

@@ -73,7 +73,8 @@ require_volume() {
 # A drop-in's ExecStartPre= runs after the guard, and may mount a volume over the fence, or over a claim that the guard
 # has accepted. The program is found as systemd finds it, whatever the service's PATH is.
 update_fence_and_exec() {
-	if has_first_start_claim || test "$(grep -cs CLUSTER= "$record")" = 0; then
+	require_volume # if requires_volume
+	if ! has_first_start_claim && test "$(grep -cs CLUSTER= "$record")" = 0; then
 		remove_fence
 	else
 		update_fence

@@ -69,7 +69,7 @@ describe("a generated unit", function()
 
 	world.it("keeps the old member's unit off a new claim if /etc is read-only", function(w)
 		w:list { "a", "b", "c" }
-		local node = job_node.new(w, "c", { read_only = true })
+		local node = job_node.new(w, "c", { read_only = true, mounts = true, early = true, drop_in = "ExecStartPre=$NODE/attach true" })
 		w:boot_all "a b"
 		node:command(0, "run", "--no-exec")
 		node:load()

@@ -74,7 +74,7 @@ local ROWS = {
 	{ "a wrapper with hidden peers",
 		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok empty empty ok",
 		exec = "$NODE/opaque $ETCD",
-		now = "ok ok ok empty ok ok", excluded_by = "a later drop-in that mounts onto an empty directory" },
+		now = "ok ok ok empty ok ok", excluded_by = "a wrapper with a hidden mount onto an empty directory" },
 
 	{ "a drop-in that mounts",
 		"- ok ok - empty old", "- ok ok - ok old", "- ok ok - files ok",
@@ -94,6 +94,9 @@ local ROWS = {
 	{ "a drop-in that mounts the WAL volume",
 		"- ok ok - empty old", "- ok ok - ok old", "- ok ok - ok ok",
 		mounts = true, early = true, drop_in = "ExecStartPre=$NODE/attach true", volume = "wal" },
+	{ "a later drop-in that mounts the WAL volume",
+		"- ok ok - empty old", "- down down - ok ok", "- ok ok - ok ok",
+		mounts = true, drop_in = "ExecStartPre=$NODE/attach true", volume = "wal" },
 	{ "a later drop-in that mounts onto an empty directory",
 		"- ok ok - empty old", "- ok down - ok ok", "- ok ok - files ok",
 		mounts = true, mounted_first = true, drop_in = "ExecStartPre=$NODE/attach-if-empty true" },
