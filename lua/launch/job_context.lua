@@ -130,7 +130,7 @@ function job_context.inspect(config, path, specs)
 	job.requires_volume = job.in_fstab and has_shell and not simplified(text):find "%f[%w]mount%s"
 	job.mounts_unfenced = mounted_by_job and (job.wal_volume or tests_contents)
 	-- A drop-in that is installed later may mount the volume too. The guard must not hold that back.
-	local holds_back = job.requires_volume and job.own_peers or config.claimed and job.wal_volume and not job.in_fstab
+	local holds_back = job.requires_volume and job.own_peers or config.claimed and job.wal_volume
 	job.fences_again = has_shell and not added:find "\n%s*ExecStart%s*="
 		and (pre_start and (mounted_by_job or job.own_peers) or holds_back)
 	return job

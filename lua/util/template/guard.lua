@@ -37,12 +37,11 @@ local COMMENT = [[
 -- The guard runs as root, and reaches etcd through its record, so a drop-in may change the user and the command.
 local SERVICE = [[
 ExecStartPre=-+/bin/sh -c ${START_GUARD} choose_peers
-%sExecStartPre=-+/bin/sh -c ${START_GUARD} update_fence
+ExecStartPre=-+/bin/sh -c ${START_GUARD} update_fence
 ExecStartPost=-+/bin/sh -c ${START_GUARD} record_state
 ExecStopPost=-+/bin/sh -c ${START_GUARD} after_stop
 EnvironmentFile=-%s
 ]]
-local REQUIRE_VOLUME = "ExecStartPre=+/bin/sh -c ${START_GUARD} require_volume\n"
 local PROGRAM = [[
 Environment='START_GUARD=\
   %s \
@@ -139,7 +138,7 @@ end
 ---@param program GuardProgram
 ---@param job JobContext
 local function service(program, job, record)
-	local settings = SERVICE:format(job.requires_volume and not job.fences_again and REQUIRE_VOLUME or "", record)
+	local settings = SERVICE:format(record)
 	local callers = settings .. (job.fences_again and "update_fence_and_exec" or "")
 	local lines = shell_program.terminate(program("unit", callers))
 	for i, line in ipairs(lines) do

@@ -86,10 +86,10 @@ describe("a generated unit", function()
 	end)
 
 	world.it("does not run a command with its own peers before a volume in /etc/fstab is mounted", function(w)
-		local node = only_node(w, { fstab = true, drop_in = "EnvironmentFile=" })
+		local node = only_node(w, { fstab = true, exec = "$NODE/container --env-file $NODE/output $ETCD", output = "docker" })
 		assert.equal("created", node:reboot())
 		node:power_off()
-		node:load "ExecStart=\nExecStart=touch $NODE/started"
+		node:save("container", node:expand "#!/bin/sh\ntouch $NODE/started; exit 1")
 		assert.equal("down", node:start())
 		assert.is_nil((fs.stat(node.dir .. "/started")))
 		w:stop "a"
