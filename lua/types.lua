@@ -511,7 +511,7 @@ function Permit:take(action) end
 ---@field own_peers boolean?   etcd may get its peers from elsewhere than the guard's variables
 ---@field mounts_unfenced boolean?  the job mounts the volume in a way that a fence would defeat
 ---@field copies boolean?      the job may copy, move or link the data into place
----@field fences_again boolean?  a drop-in's ExecStartPre= may mount the volume over the fence
+---@field fences_again boolean?  the guard must run once more, after the drop-ins' ExecStartPre=
 
 ---@class Want                 what a registrar is to make known
 ---@field cluster_id Id        of the cluster with quorum

@@ -12,7 +12,7 @@ local tables = require "util.tables"
 local template = require "config.template"
 
 local SEED = tonumber(os.getenv "SEED") or 1
-local LIVES = tonumber(os.getenv "RUNS") or 1
+local LIVES = tonumber(os.getenv "RUNS") or 2
 local SELF, PEERS = "a=http://a:1", "a=http://a:1,b=http://b:1"
 local SEGMENT = "/0000000000000000-0000000000000000.wal"
 

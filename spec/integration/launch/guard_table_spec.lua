@@ -17,14 +17,18 @@ local RANK = {
 	empty = 0, -- etcd creates a WAL on the wrong disk, or as a member that has run before
 	old = 0, -- the replaced cluster's data starts
 }
+local EARLY_START, FIRST_START, REBOOT, LATE_MOUNT, LOST_DISK = 1, 2, 3, 4, 5
 local RELEASES = { ["0.5.0"] = 2, ["0.6.0"] = 3, ["0.7.0"] = 4 }
 
 local CONFIG_FILE = "$ETCD --config-file $NODE/output"
+local IF_EMPTY = "ExecStartPre=$NODE/attach-if-empty true"
+local BEFORE_MOUNT = { "a volume above the data directory", EARLY_START }
 
 -- A row has a name, the results of RELEASES, and a JobSetup. With `rerun`, `run` is repeated after the first start, as it
--- advises. `now` is today's result, unless every cell is right. That may be worse than a release's only if `excluded_by`
--- names a case that looks the same to the job, and in which etcd must start. With `mounted_first`, the volume is still
--- mounted from `run` at the first start.
+-- advises. With `mounted_first`, the volume is still mounted from `run` at the first start.
+--
+-- `now` is today's result, unless every cell is right. A cell may be worse than a release's only if `excluded_by` maps it
+-- to the row and cell of a case that looks the same to the job, and needs the opposite.
 local ROWS = {
 	{ "a mounted volume",
 		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok files files ok" },
@@ -74,7 +78,12 @@ local ROWS = {
 	{ "a wrapper with hidden peers",
 		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok empty empty ok",
 		exec = "$NODE/opaque $ETCD",
-		now = "ok ok ok empty ok ok", excluded_by = "a wrapper with a hidden mount onto an empty directory" },
+		now = "ok ok ok empty ok ok",
+		excluded_by = { [LATE_MOUNT] = { "a wrapper with a hidden mount onto an empty directory", REBOOT } } },
+	{ "a wrapper with hidden peers, and RequiresMountsFor=",
+		"- ok ok - empty old", "- ok ok - ok old", "- ok ok - empty ok",
+		mounts = true, exec = "$NODE/opaque $ETCD", fstab = true, mount_unit = true,
+		drop_in = "[Unit]\nRequiresMountsFor=$NODE/point" },
 
 	{ "a drop-in that mounts",
 		"- ok ok - empty old", "- ok ok - ok old", "- ok ok - files ok",
@@ -99,7 +108,21 @@ local ROWS = {
 		mounts = true, drop_in = "ExecStartPre=$NODE/attach true", volume = "wal" },
 	{ "a later drop-in that mounts onto an empty directory",
 		"- ok ok - empty old", "- ok down - ok ok", "- ok ok - files ok",
-		mounts = true, mounted_first = true, drop_in = "ExecStartPre=$NODE/attach-if-empty true" },
+		mounts = true, mounted_first = true, drop_in = IF_EMPTY },
+	{ "a drop-in that mounts onto an empty parent directory",
+		"- ok ok - empty old", "- ok ok - ok old", "- ok ok - files ok",
+		mounts = true, early = true, drop_in = IF_EMPTY, volume = "above" },
+	{ "a later drop-in that mounts onto an empty parent directory",
+		"- ok ok - empty old", "- down down - ok ok", "- ok ok - files ok",
+		mounts = true, drop_in = IF_EMPTY, volume = "above",
+		now = "- down down - ok ok", excluded_by = { [FIRST_START] = BEFORE_MOUNT, [REBOOT] = BEFORE_MOUNT } },
+	{ "a drop-in that mounts onto an empty directory, and a read-only /etc",
+		"- ok ok - empty old", "- ok ok - ok old", "- ok ok - empty ok",
+		mounts = true, early = true, drop_in = IF_EMPTY, read_only = true },
+	{ "a later drop-in that mounts onto an empty directory, and a read-only /etc",
+		"- ok ok - empty old", "- ok down - ok ok", "- ok ok - empty ok",
+		mounts = true, mounted_first = true, drop_in = IF_EMPTY, read_only = true,
+		now = "- ok down - ok ok", excluded_by = { [REBOOT] = { "a read-only /etc", LATE_MOUNT } } },
 	{ "a drop-in with a private mount",
 		"- ok ok - empty old", "- down down - ok ok", "- ok ok - files ok",
 		mounts = true, drop_in = "ExecStart=\nExecStart=$NODE/private $ETCD --logger=zap" },
@@ -109,6 +132,9 @@ local ROWS = {
 	{ "a wrapper that mounts onto an empty directory",
 		"- ok ok - empty old", "- down down - ok ok", "- down down - ok ok",
 		mounts = true, exec = "$NODE/attach-if-empty $ETCD" },
+	{ "a wrapper with a hidden mount onto an empty directory",
+		"- ok ok - empty old", "- ok down - ok ok", "- ok ok - files ok",
+		mounts = true, mounted_first = true, exec = "$NODE/opaque-attach $ETCD" },
 	{ "a wrapper that mounts the WAL volume",
 		"- ok ok - empty old", "- down down - ok ok", "- ok ok - ok ok",
 		mounts = true, exec = "$NODE/attach $ETCD", volume = "wal" },
@@ -118,7 +144,7 @@ local ROWS = {
 	{ "a container with its own mount",
 		"- ok ok - empty old", "- down down - ok ok", "- ok ok - empty ok",
 		mounts = true, exec = "$NODE/daemon $ETCD",
-		now = "- ok ok - empty ok", excluded_by = "its own first start and reboot, since the job never sees the volume" },
+		now = "- ok ok - empty ok", excluded_by = { [LOST_DISK] = { "a container with its own mount", FIRST_START } } },
 
 	{ "upstart",
 		"empty ok ok empty empty old", "ok ok ok ok ok old", "files ok ok files files ok",
@@ -223,6 +249,12 @@ local function today(row)
 	return row.now or row.mounts and "- ok ok - ok ok" or "ok ok ok ok ok ok"
 end
 
+local function ranks(result)
+	local list = {}
+	for cell in result:gmatch "%S+" do table.insert(list, RANK[cell]) end
+	return list
+end
+
 describe("a generated job", function()
 	for _, row in ipairs(ROWS) do
 		world.it("starts only what it should with " .. row[1], function(w)
@@ -231,10 +263,14 @@ describe("a generated job", function()
 	end
 
 	it("is in every cell as good as the best release", function()
+		local now = {}
+		for _, row in ipairs(ROWS) do now[row[1]] = ranks(today(row)) end
 		for _, row in ipairs(ROWS) do
-			for release, column in pairs(row.excluded_by and {} or RELEASES) do
-				local next_cell = today(row):gmatch "%S+"
-				for cell in row[column]:gmatch "%S+" do assert(RANK[next_cell()] >= RANK[cell], row[1] .. " in " .. release) end
+			for release, column in pairs(RELEASES) do
+				for cell, rank in ipairs(ranks(row[column])) do
+					local name, event = table.unpack((row.excluded_by or {})[cell] or { row[1], cell })
+					assert(now[name][event] >= rank, ("%s: cell %d was better in %s"):format(row[1], cell, release))
+				end
 			end
 		end
 	end)

@@ -15,6 +15,7 @@ local job_node = {}
 ---@field volume "data"|"above"|"wal"|nil  where the volume is mounted; by default at the data directory
 ---@field mounts boolean?  the job mounts the volume, which is otherwise mounted at boot
 ---@field fstab boolean?  /etc/fstab lists the volume
+---@field mount_unit boolean?  systemd has made a unit of that entry, whose mount point is then $NODE/point
 ---@field upstart boolean?
 ---@field exec string?  the policy's command, separated by spaces
 ---@field output string?  the template of a second output, $NODE/output
@@ -29,8 +30,9 @@ local SCRIPTS = {
 	daemon = '$NODE/private "$@"; exit', -- as with Docker, the job's main process does not see the mount
 	["with-fstab"] = 'mount --bind $NODE/etc/fstab /etc/fstab; exec "$@"',
 	container = [[exec xargs -d '\n' -a "$2" sh -c 'exec env -i "$@" "$0" --logger=zap' "$3"]],
-	-- It replaces the two variables, in a way that `run` cannot see.
+	-- These replace the two variables, and mount the volume, in ways that `run` cannot see.
 	opaque = 'set -a; . $NODE/pe?rs; exec "$@"',
+	["opaque-attach"] = 'exec $NODE/at?ach-if-empty "$@"',
 	-- A pre-start that would wait for the data ends instead.
 	["bin/initctl"] = 'echo "etcd stop/pre-start"', ["bin/sleep"] = "", ["bin/logger"] = "",
 }
@@ -141,7 +143,7 @@ end
 function job_node.new(w, name, setup)
 	local machine = w:machine(name)
 	local dir, etcd = machine.dir, world.succeed("sh", "-c", "command -v " .. world.etcd):gsub("%s+$", "")
-	local point = dir .. [[/it's a "100%n" ${HOME} ; `id` \ [a]*]]
+	local point = dir .. (setup.mount_unit and "/point" or [[/it's a "100%n" ${HOME} ; `id` \ [a]*]])
 	local node = setmetatable({ world = w, name = name, setup = setup, dir = dir, etcd = etcd, point = point,
 		volume = dir .. "/volume", job = dir .. (setup.upstart and "/etcd.conf" or "/units/etcd.service") }, Node)
 	if setup.volume == "wal" then
@@ -154,8 +156,9 @@ function job_node.new(w, name, setup)
 	end
 	for script, text in pairs(SCRIPTS) do node:save(script, "#!/bin/sh -e\n" .. node:expand(text) .. "\n") end
 	node.enter, node.policy = systemd.boot(w, name, etcd), policy_of(node)
-	local escaped = point:gsub("[ \\]", { [" "] = "\\040", ["\\"] = "\\134" })
+	local units, escaped = dir .. "/units", point:gsub("[ \\]", { [" "] = "\\040", ["\\"] = "\\134" })
 	node:save("etc/fstab", setup.fstab and ("%s %s none bind,nofail\n"):format(node.volume, escaped) or "")
+	if setup.mount_unit then node:must("/lib/systemd/system-generators/systemd-fstab-generator", units, units, units) end
 	if setup.read_only then node:must("mount", "-o", "remount,bind,ro", "/etc") end
 	if setup.early then node:install_drop_in() end
 	return node
