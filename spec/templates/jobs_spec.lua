@@ -5,6 +5,7 @@ local claims = require "etcd.storage.claims"
 local datadir = require "etcd.storage.datadir"
 local fs = require "core.fs"
 local installer = require "etcd.storage.installer"
+local mounts = require "etcd.storage.mounts"
 local proc = require "core.proc"
 local readers = require "spec.support.readers"
 local scratch = require "spec.support.scratch"
@@ -84,7 +85,8 @@ local function render(node, state, first_start)
 	local env = { ETCD_NAME = "a", ETCD_DATA_DIR = node.path, ETCD_INITIAL_CLUSTER = PEERS, ETCD_INITIAL_CLUSTER_STATE = state,
 		ETCD_INITIAL_ADVERTISE_PEER_URLS = "http://a:1" }
 	local config = { role = "member", member_id = tostring(node.id), env = env, pairs = {}, exec = { "env" }, claimed = first_start,
-		job = { own_peers = node.own_peers, plain_directory = true } }
+		job = { own_peers = node.own_peers, plain_directory = true,
+			volume = mounts.holding(fs.read "/proc/self/mountinfo", node.dir) } }
 	for key, value in pairs(env) do table.insert(config.pairs, { key, value }) end
 	return (assert(template.render(TEMPLATES[node.name] or node.name, config)):gsub("/etc/etcd%-start%-guard", node.dir .. "/records"))
 end
