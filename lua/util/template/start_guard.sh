@@ -201,9 +201,9 @@ has_never_started() {
 	! test -w "$data" && ! test -w "$(dirname "$data")"
 }
 
-# `run` was called before this volume was mounted.
+# `run` was called before this volume was mounted. BusyBox has no `readlink -m`.
 mount_hides_claim() (
-	directory=@home
+	directory=$(readlink -m @home 2>/dev/null) || directory=@home
 	volume=@volume
 	until mountpoint -q "$directory"; do
 		directory=$(dirname "$directory")

@@ -105,6 +105,21 @@ describe("a generated unit", function()
 		w:stop "a"
 	end)
 
+	world.it("waits for its volume before the first start, if a link on another mount leads to it", function(w)
+		w:list { "a" }
+		local node = job_node.new(w, "a", {})
+		local other = node.point .. " with a longer path"
+		node:must("sh", "-ec", 'mkdir "$0"; ln -s "$1" "$0/etcd"; mount --bind "$0" "$0"', other, node.point)
+		w.machines.a.data = other .. "/etcd"
+		node:command(0, "run", "--no-exec")
+		node:load()
+		world.invariant(assert.equal, "down", node:start())
+		assert.same({}, fs.list(node.point))
+		assert.equal("created", node:reboot())
+		w:must_put("a", "key", "value")
+		w:stop "a"
+	end)
+
 	world.it("leaves a lost disk as evidence against an empty cluster", function(w)
 		local node = only_node(w)
 		node:reboot()
