@@ -108,9 +108,8 @@ end
 ---@return JobContext
 function job_context.inspect(config, path, specs)
 	local mountinfo, added = fs.read("/proc/self/mountinfo", 16 << 20) or "", additions(path)
-	local function volume_of(directory)
-		return mounts.holding(mountinfo, paths.resolved(paths.absolute(directory) or directory))
-	end
+	local function resolved(directory) return paths.resolved(paths.absolute(directory) or directory) end
+	local function volume_of(directory) return mounts.holding(mountinfo, resolved(directory)) end
 	local argv, data = config.exec or { "etcd" }, mounts.plain(config.env.ETCD_DATA_DIR)
 	local wal = config.wal_dir or config.env.ETCD_WAL_DIR or data .. "/member/wal"
 	local commands = table.concat({ table.concat(argv, " "), added, (read_script(version.path(argv[1]))) }, "\n")
@@ -120,6 +119,7 @@ function job_context.inspect(config, path, specs)
 	local tests_contents = mentions(text, TESTS_CONTENTS) and not text:find "mountpoint%s"
 	---@type JobContext
 	local job = {
+		resolved_wal = resolved(wal),
 		volume = volume,
 		wal_volume = volume and volume ~= volume_of(data),
 		in_fstab = volume and not mounted_by_job and mounted_at_boot(volume),
@@ -127,6 +127,7 @@ function job_context.inspect(config, path, specs)
 		own_peers = config.env.ETCD_CONFIG_FILE ~= nil or mentions(text, OWN_PEERS) or reads_output(text, config, specs),
 		copies = copies_data(text, data, wal),
 	}
+	job.link_volume = not job.plain_directory and volume_of(data:match "^.*/" or ".") or nil
 	job.requires_volume = job.in_fstab and has_shell and not simplified(text):find "%f[%w]mount%s"
 	job.mounts_unfenced = mounted_by_job and (job.wal_volume or tests_contents)
 	-- A drop-in that is installed later may mount the volume too. The guard must not hold that back.

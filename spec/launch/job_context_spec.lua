@@ -59,7 +59,8 @@ describe("launch.job_context", function()
 		it("finds " .. name, function()
 			local job, found = inspect(case), {}
 			assert.equal(case.wal and "/fast" or "/vol", job.volume)
-			job.volume, job.plain_directory = nil, nil
+			assert.equal(case.wal or "/vol/etcd/member/wal", job.resolved_wal)
+			job.volume, job.resolved_wal, job.plain_directory = nil, nil, nil
 			for key, value in pairs(job) do found[key] = value or nil end
 			assert.equal(case[1], table.concat(check.sorted(found), " "))
 		end)

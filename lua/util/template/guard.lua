@@ -120,7 +120,8 @@ local function conditions(config, form)
 		checks_peers = not always and not job.mounts_unfenced,
 		awaits_volume = awaits_volume,
 		spares_database = spares_database,
-		may_be_link = not job.plain_directory,
+		may_be_link = not job.plain_directory and not job.link_volume,
+		link_on_volume = job.link_volume,
 	}
 end
 
@@ -171,12 +172,11 @@ end
 function guard.render(config, render)
 	if not config.env.ETCD_DATA_DIR or not config.member_id then return render(config) end
 	local data, member, job = config.env.ETCD_DATA_DIR, etcd.hex(config.member_id), config.job or {}
-	local wal_dir = config.wal_dir or config.env.ETCD_WAL_DIR
-	local wal = wal_dir or data .. "/member/wal"
+	local wal = config.wal_dir or config.env.ETCD_WAL_DIR or data .. "/member/wal"
 	-- A later bootstrap can have the same member ID, but not the same claim.
 	local record = ("%s/%s%s"):format(RECORDS, member, config.claimed and "-" .. math.floor(config.claimed) or "")
-	local values = { data = data, wal = wal, home = wal_dir or data, volume = job.volume or "/", member = member,
-		record = record, records = RECORDS, self = without_peers(config.env) }
+	local values = { data = data, wal = wal, resolved = job.resolved_wal or wal, volume = job.volume or "/",
+		holder = job.link_volume, member = member, record = record, records = RECORDS, self = without_peers(config.env) }
 	for key, value in pairs(values) do
 		local quoted, message, code = quote.sh(value)
 		if not quoted then return nil, "the start guard: " .. message, code end

@@ -157,10 +157,12 @@ make_etcd_exit_without_wal() {
 	set_overrides ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER="$only_self@path"
 }
 
-# A directory that the job may not read can have a WAL. A link that is missing may still be created.
+# A directory that the job may not read can have a WAL. A link that is missing may still be created, unless its
+# volume is missing too.
 make_etcd_exit_at_fence() (
 	LC_ALL=C stat "$wal/." 2>&1 | grep "Permission denied" && return
 	test -d "$data" || return # if may_be_link
+	test -d "$data" || ! mountpoint -q @holder || return # if link_on_volume
 	cd / && enter_directory "$data" 1700 || return
 	set -o noclobber
 	ls -d proxy || echo "no data" >proxy || rm proxy
@@ -201,9 +203,9 @@ has_never_started() {
 	! test -w "$data" && ! test -w "$(dirname "$data")"
 }
 
-# `run` was called before this volume was mounted. BusyBox has no `readlink -m`.
+# `run` was called before this volume was mounted.
 mount_hides_claim() (
-	directory=$(readlink -m @home 2>/dev/null) || directory=@home
+	directory=@resolved
 	volume=@volume
 	until mountpoint -q "$directory"; do
 		directory=$(dirname "$directory")

@@ -16,6 +16,14 @@ local SETUPS = {
 	["a user who cannot read the data"] = { drop_in = "User=nobody\nExecStart=\nExecStart=+$ETCD --logger=zap" },
 }
 
+-- Each command runs on another mount, and creates the data directory `etcd` there or on the volume.
+local LINKS = {
+	["to the volume"] = { "ln -s $POINT etcd" },
+	["from `member` to the volume"] = { "mkdir -m 0700 etcd; ln -s $POINT etcd/member" },
+	["within the volume"] = { "cd $NODE/volume; mkdir -m 0700 v3; ln -s v3 etcd", on_volume = true },
+	["out of the volume"] = { "mkdir -m 0700 $NODE/v3; ln -s $NODE/v3 $NODE/volume/etcd", on_volume = true },
+}
+
 -- The first attempt fails on an invalid setting. Returns the log of `run`.
 local function join(node)
 	local log = node:command(0, "run", "--no-exec")
@@ -105,20 +113,23 @@ describe("a generated unit", function()
 		w:stop "a"
 	end)
 
-	world.it("waits for its volume before the first start, if a link on another mount leads to it", function(w)
-		w:list { "a" }
-		local node = job_node.new(w, "a", {})
-		local other = node.point .. " with a longer path"
-		node:must("sh", "-ec", 'mkdir "$0"; ln -s "$1" "$0/etcd"; mount --bind "$0" "$0"', other, node.point)
-		w.machines.a.data = other .. "/etcd"
-		node:command(0, "run", "--no-exec")
-		node:load()
-		world.invariant(assert.equal, "down", node:start())
-		assert.same({}, fs.list(node.point))
-		assert.equal("created", node:reboot())
-		w:must_put("a", "key", "value")
-		w:stop "a"
-	end)
+	for name, link in pairs(LINKS) do
+		world.it("waits for its volume before the first start, with a link " .. name, function(w)
+			w:list { "a" }
+			local node = job_node.new(w, "a", {})
+			local other = node.point .. " with a longer path"
+			node:must("sh", "-ec", 'mkdir "$0"; mount --bind "$0" "$0"; cd "$0"; ' .. node:expand(link[1]), other)
+			w.machines.a.data = (link.on_volume and node.point or other) .. "/etcd"
+			node:command(0, "run", "--no-exec")
+			node:load()
+			world.invariant(assert.equal, "down", node:start())
+			assert.same({}, fs.list(node.point))
+			assert.equal("created", node:reboot())
+			w:must_put("a", "key", "value")
+			assert.equal("opened", node:reboot())
+			w:stop "a"
+		end)
+	end
 
 	world.it("leaves a lost disk as evidence against an empty cluster", function(w)
 		local node = only_node(w)
