@@ -3,6 +3,7 @@
 local etcd = require "core.etcd"
 local fs = require "core.fs"
 local datadir = require "etcd.storage.datadir"
+local log = require "core.log"
 local mounts = require "etcd.storage.mounts"
 local state_file = require "util.state_file"
 local ownership = require "etcd.storage.ownership"
@@ -25,6 +26,20 @@ local function remove(path)
 	return fs.remove(path)
 end
 
+-- etcd deletes a link in the place of its new WAL directory, but not the target, where a claim would outlive the WAL.
+-- So the link is deleted before the claim is written. If only etcd may do that, the start goes ahead.
+---@param place table
+local function unlink_wal_directory(place)
+	local target = (fs.stat(place.wal) or {}).type == "link" and fs.realpath(place.wal)
+	if not target then return end
+	local segments, has_wal = datadir.segments(place)
+	if not segments or has_wal then return end
+	log.warn(("etcd needs a directory in place of the link %s, so the WAL will not be in %s. To keep the WAL there, "
+		.. "set ETCD_WAL_DIR to a subdirectory of it before a member's first start"):format(place.wal, target))
+	fs.remove(place.claim)
+	fs.remove(place.wal)
+end
+
 -- Write a claim into the log's directory, durable before it returns -> true | nil, message, code
 local function promise(place, claim)
 	local backup = claim.backup
@@ -37,6 +52,7 @@ local function promise(place, claim)
 		list = claim.list,
 	}
 	local ok, why, code = state_file.replaceable(place.claim)
+	if ok then unlink_wal_directory(place) end
 	local wal = place.claim:match "^(.*)/"
 	local wal_parent = place.wal_dir and wal:match "^(.+)/" or place.path -- etcd builds its WAL directory there
 	for _, directory in ipairs { place.path, wal_parent, wal, backup and place.earlier or nil } do

@@ -561,6 +561,18 @@ describe("datadir", function()
 		assert.equal(tonumber("700", 8), fs.stat(dir).mode & 0x1ff)
 	end)
 
+	it("replaces a linked WAL directory for a claim, unless it has a WAL", function()
+		local function claim_behind_link(file)
+			assert(proc.run { "sh", "-ec", 'mkdir -p "$0/fast"; cd "$0"; rm -rf link; ln -s fast link; echo {} >"fast/$1"', dir, file })
+			assert(claims.joined(datadir.at(dir, path "link"), "5", "6"))
+			assert.equal("6", datadir.parse_claim(fs.read(path "link/claim.json")).member_id)
+			return fs.stat(path "link").type
+		end
+		assert.equal("directory", claim_behind_link "claim.json")
+		assert.same({}, fs.list(path "fast"))
+		assert.equal("link", claim_behind_link(FIRST))
+	end)
+
 	it("gives a claim to the user whose directory it is, also behind a link", function()
 		if proc.uid() ~= 0 then pending "only root gives files away" end
 		local function given(uid, gid, at)

@@ -131,6 +131,21 @@ describe("a generated unit", function()
 		end)
 	end
 
+	world.it("leaves no claim behind a linked WAL directory, which etcd replaces", function(w)
+		w:list { "a" }
+		local node = job_node.new(w, "a", { volume = "wal" })
+		w.machines.a.wal = node.dir .. "/link"
+		world.succeed("ln", "-s", node.point, w.machines.a.wal)
+		local log = node:command(0, "run", "--no-exec")
+		node:load()
+		assert.equal("created", node:reboot())
+		w:must_put("a", "key", "value")
+		world.invariant(assert.same, {}, fs.list(node.volume))
+		assert.matches("the WAL will not be in " .. node.point, log, 1, true)
+		assert.equal("opened", node:reboot())
+		w:stop "a"
+	end)
+
 	world.it("leaves a lost disk as evidence against an empty cluster", function(w)
 		local node = only_node(w)
 		node:reboot()
