@@ -115,13 +115,14 @@ local function conditions(config, form)
 		fences_first_start = config.claimed and not job.mounts_unfenced,
 		spares_first_start = config.claimed and job.mounts_unfenced,
 		requires_volume = job.requires_volume,
+		fences_again = form == "unit" and job.fences_again,
 		always_fences = always,
 		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),
 		checks_peers = not always and not job.mounts_unfenced,
 		awaits_volume = awaits_volume,
 		spares_database = spares_database,
 		may_be_link = not job.plain_directory and not job.link_volume,
-		link_on_volume = job.link_volume,
+		link_on_volume = job.link_volume and (job.copies or not job.own_peers and job.link_volume ~= job.volume),
 	}
 end
 

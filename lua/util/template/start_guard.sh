@@ -71,10 +71,11 @@ require_volume() {
 }
 
 # A drop-in's ExecStartPre= runs after the guard, and may mount a volume over the fence, or over a claim that the guard
-# has accepted. The program is found as systemd finds it, whatever the service's PATH is.
+# has accepted. ExecStartPost= may be rewriting the record by now, so this relies on the variables that systemd has read
+# from it. The program is found as systemd finds it, whatever the service's PATH is.
 update_fence_and_exec() {
 	require_volume # if requires_volume
-	if ! has_first_start_claim && test "$(grep -cs CLUSTER= "$record")" = 0; then
+	if ! has_first_start_claim && test -n "${GUARD_FOUND_CLAIM:-}"; then
 		remove_fence
 	else
 		update_fence
@@ -150,6 +151,7 @@ allow_first_start() {
 	else
 		set_overrides
 	fi
+	echo GUARD_FOUND_CLAIM=yes 2>/dev/null >>"$record" # if fences_again
 }
 
 # etcd parses this list only if it has no WAL. It rejects a path in the URL before it has created any file.

@@ -16,12 +16,19 @@ local SETUPS = {
 	["a user who cannot read the data"] = { drop_in = "User=nobody\nExecStart=\nExecStart=+$ETCD --logger=zap" },
 }
 
+local OWN_PEERS = "$NODE/container --env-file $NODE/output $ETCD"
+
 -- Each command runs on another mount, and creates the data directory `etcd` there or on the volume.
+local WITHIN = "cd $NODE/volume; mkdir -m 0700 v3; ln -s v3 etcd"
+local OUT = "mkdir -m 0700 $NODE/v3; ln -s $NODE/v3 $NODE/volume/etcd"
 local LINKS = {
 	["to the volume"] = { "ln -s $POINT etcd" },
 	["from `member` to the volume"] = { "mkdir -m 0700 etcd; ln -s $POINT etcd/member" },
-	["within the volume"] = { "cd $NODE/volume; mkdir -m 0700 v3; ln -s v3 etcd", on_volume = true },
-	["out of the volume"] = { "mkdir -m 0700 $NODE/v3; ln -s $NODE/v3 $NODE/volume/etcd", on_volume = true },
+	["within the volume"] = { WITHIN, on_volume = true },
+	["within the volume, and a drop-in that clears EnvironmentFile="] = { WITHIN, on_volume = true, drop_in = "EnvironmentFile=" },
+	["out of the volume"] = { OUT, on_volume = true },
+	["out of the volume, and --env-file"] = { OUT, on_volume = true, exec = OWN_PEERS, output = "docker" },
+	["out of a volume that a wrapper mounts"] = { OUT, on_volume = true, mounts = true, exec = "$NODE/attach-if-empty $ETCD" },
 }
 
 -- The first attempt fails on an invalid setting. Returns the log of `run`.
@@ -94,7 +101,7 @@ describe("a generated unit", function()
 	end)
 
 	world.it("does not run a command with its own peers before a volume in /etc/fstab is mounted", function(w)
-		local node = only_node(w, { fstab = true, exec = "$NODE/container --env-file $NODE/output $ETCD", output = "docker" })
+		local node = only_node(w, { fstab = true, exec = OWN_PEERS, output = "docker" })
 		assert.equal("created", node:reboot())
 		node:power_off()
 		node:save("container", node:expand "#!/bin/sh\ntouch $NODE/started; exit 1")
@@ -113,20 +120,41 @@ describe("a generated unit", function()
 		w:stop "a"
 	end)
 
+	world.it("makes its first start if a drop-in mounts the volume over the claim", function(w)
+		local node = only_node(w, { mounts = true, early = true, drop_in = "ExecStartPre=$NODE/attach true", exec = "/usr/bin/env $ETCD" })
+		assert(os.rename(node.volume .. "/member", node.point .. "/member"))
+		assert.equal("created", node:start())
+		w:stop "a"
+	end)
+
+	world.it("keeps the fence while its record is empty, as it is when ExecStartPost= rewrites it", function(w)
+		local node = only_node(w, { volume = "wal", exec = OWN_PEERS, output = "docker" })
+		assert.equal("created", node:reboot())
+		w:must_put("a", "key", "value")
+		node:power_off()
+		node:load "ExecStartPre=/bin/sh -c 'truncate -s 0 /etc/etcd-start-guard/*'"
+		world.invariant(assert.equal, "down", node:start())
+		assert.matches("member and proxy", node:log())
+		w:stop "a"
+	end)
+
 	for name, link in pairs(LINKS) do
-		world.it("waits for its volume before the first start, with a link " .. name, function(w)
+		world.it("starts only on its volume, with a link " .. name, function(w)
 			w:list { "a" }
-			local node = job_node.new(w, "a", {})
+			local node = job_node.new(w, "a", link)
 			local other = node.point .. " with a longer path"
 			node:must("sh", "-ec", 'mkdir "$0"; mount --bind "$0" "$0"; cd "$0"; ' .. node:expand(link[1]), other)
 			w.machines.a.data = (link.on_volume and node.point or other) .. "/etcd"
 			node:command(0, "run", "--no-exec")
 			node:load()
-			world.invariant(assert.equal, "down", node:start())
+			if not link.mounts then world.invariant(assert.equal, "down", node:start()) end
 			assert.same({}, fs.list(node.point))
 			assert.equal("created", node:reboot())
 			w:must_put("a", "key", "value")
 			assert.equal("opened", node:reboot())
+			node:power_off()
+			world.succeed("find", node.volume, "-mindepth", "1", "-delete")
+			world.invariant(assert.equal, "down", node:reboot())
 			w:stop "a"
 		end)
 	end
