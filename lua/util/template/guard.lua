@@ -119,6 +119,7 @@ local function conditions(config, form)
 		always_fences = always,
 		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),
 		checks_peers = not always and not job.mounts_unfenced,
+		one_volume = not job.wal_volume,
 		awaits_volume = awaits_volume,
 		spares_database = spares_database,
 		may_be_link = not job.plain_directory and not job.link_volume,

@@ -207,6 +207,7 @@ has_never_started() {
 
 # `run` was called before this volume was mounted.
 mount_hides_claim() (
+	mountpoint -q "$data" && return # if one_volume
 	directory=@resolved
 	volume=@volume
 	until mountpoint -q "$directory"; do
