@@ -128,7 +128,7 @@ function job_context.inspect(config, path, specs)
 		copies = copies_data(text, data, wal),
 	}
 	job.link_volume = not job.plain_directory and volume_of(data:match "^.*/" or ".") or nil
-	if job.link_volume and tests_contents and mounts_volume(text, job.link_volume) then job.link_volume = nil end
+	job.awaits_link = job.link_volume and tests_contents and mounts_volume(text, job.link_volume)
 	job.requires_volume = job.in_fstab and has_shell and not simplified(text):find "%f[%w]mount%s"
 	job.mounts_unfenced = mounted_by_job and (job.wal_volume or tests_contents)
 	-- A drop-in that is installed later may mount the volume too. The guard must not hold that back.

@@ -71,11 +71,11 @@ require_volume() {
 }
 
 # A drop-in's ExecStartPre= runs after the guard, and may mount a volume over the fence, or over a claim that the guard
-# has accepted. ExecStartPost= may be rewriting the record by now, so this relies on the variables that systemd has read
-# from it. The program is found as systemd finds it, whatever the service's PATH is.
+# has accepted. ExecStartPost= may be rewriting the record by now, so an empty one proves nothing.
+# The program is found as systemd finds it, whatever the service's PATH is.
 update_fence_and_exec() {
 	require_volume # if requires_volume
-	if ! has_first_start_claim && test -n "${GUARD_FOUND_CLAIM:-}"; then
+	if ! has_first_start_claim && test -n "${GUARD_FOUND_CLAIM:-$(grep -s GUARD_FOUND_CLAIM "$record")}"; then
 		remove_fence
 	else
 		update_fence
@@ -159,12 +159,14 @@ make_etcd_exit_without_wal() {
 	set_overrides ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER="$only_self@path"
 }
 
-# A directory that the job may not read can have a WAL. A link that is missing may still be created, unless its
-# volume is missing too.
+# A directory that the job may not read can have a WAL. A link that is missing may still be created, or be on
+# a volume that the job has yet to mount. It is taken for lost if its target is missing from the same volume.
 make_etcd_exit_at_fence() (
 	LC_ALL=C stat "$wal/." 2>&1 | grep "Permission denied" && return
 	test -d "$data" || return # if may_be_link
 	test -d "$data" || ! mountpoint -q @holder || return # if link_on_volume
+	test -d "$data" || ! test -d @resolved || return # if link_beside_wal
+	test -d "$data" || mountpoint -q @holder || return # if awaits_link
 	cd / && enter_directory "$data" 1700 || return
 	set -o noclobber
 	ls -d proxy || echo "no data" >proxy || rm proxy

@@ -26,9 +26,13 @@ local LINKS = {
 	["from `member` to the volume"] = { "mkdir -m 0700 etcd; ln -s $POINT etcd/member" },
 	["within the volume"] = { WITHIN, on_volume = true },
 	["within the volume, and a drop-in that clears EnvironmentFile="] = { WITHIN, on_volume = true, drop_in = "EnvironmentFile=" },
+	["that a drop-in creates at each start"] = { WITHIN, on_volume = true,
+		drop_in = "ExecStartPre=ln -sfn v3 $NODE/volume/etcd\nExecStopPost=rm -f $NODE/volume/etcd" },
 	["out of the volume"] = { OUT, on_volume = true },
 	["out of the volume, and --env-file"] = { OUT, on_volume = true, exec = OWN_PEERS, output = "docker" },
 	["out of a volume that a wrapper mounts"] = { OUT, on_volume = true, mounts = true, exec = "$NODE/attach-if-empty $ETCD" },
+	["out of a volume that a drop-in mounts, and --env-file"] = { OUT, on_volume = true, mounts = true, early = true,
+		drop_in = "ExecStartPre=$NODE/attach-if-empty true", exec = OWN_PEERS, output = "docker" },
 }
 
 -- The first attempt fails on an invalid setting. Returns the log of `run`.
@@ -120,12 +124,14 @@ describe("a generated unit", function()
 		w:stop "a"
 	end)
 
-	world.it("makes its first start if a drop-in mounts the volume over the claim", function(w)
-		local node = only_node(w, { mounts = true, early = true, drop_in = "ExecStartPre=$NODE/attach true", exec = "/usr/bin/env $ETCD" })
-		assert(os.rename(node.volume .. "/member", node.point .. "/member"))
-		assert.equal("created", node:start())
-		w:stop "a"
-	end)
+	for name, setting in pairs { keeps = "", clears = "EnvironmentFile=" } do
+		world.it(("makes its first start if a drop-in mounts over the claim, and %s EnvironmentFile="):format(name), function(w)
+			local node = only_node(w, { mounts = true, early = true, drop_in = "ExecStartPre=$NODE/attach true\n" .. setting })
+			assert(os.rename(node.volume .. "/member", node.point .. "/member"))
+			assert.equal("created", node:start())
+			w:stop "a"
+		end)
+	end
 
 	world.it("keeps the fence while its record is empty, as it is when ExecStartPost= rewrites it", function(w)
 		local node = only_node(w, { volume = "wal", exec = OWN_PEERS, output = "docker" })
