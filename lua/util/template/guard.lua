@@ -124,7 +124,7 @@ local function conditions(config, form)
 		spares_database = spares_database,
 		may_be_link = not job.plain_directory and not job.link_volume,
 		link_on_volume = job.link_volume and (job.copies or not job.own_peers and job.link_volume ~= job.volume),
-		link_beside_wal = job.link_volume and job.link_volume == job.volume and not job.copies,
+		link_beside_wal = job.link_volume and job.link_volume == job.volume and not (job.copies or job.own_peers),
 		awaits_link = job.awaits_link,
 	}
 end

@@ -28,6 +28,7 @@ local LINKS = {
 	["within the volume, and a drop-in that clears EnvironmentFile="] = { WITHIN, on_volume = true, drop_in = "EnvironmentFile=" },
 	["that a drop-in creates at each start"] = { WITHIN, on_volume = true,
 		drop_in = "ExecStartPre=ln -sfn v3 $NODE/volume/etcd\nExecStopPost=rm -f $NODE/volume/etcd" },
+	["that alone is lost, and --env-file"] = { WITHIN, on_volume = true, lost = "etcd", exec = OWN_PEERS, output = "docker" },
 	["out of the volume"] = { OUT, on_volume = true },
 	["out of the volume, and --env-file"] = { OUT, on_volume = true, exec = OWN_PEERS, output = "docker" },
 	["out of a volume that a wrapper mounts"] = { OUT, on_volume = true, mounts = true, exec = "$NODE/attach-if-empty $ETCD" },
@@ -159,7 +160,7 @@ describe("a generated unit", function()
 			w:must_put("a", "key", "value")
 			assert.equal("opened", node:reboot())
 			node:power_off()
-			world.succeed("find", node.volume, "-mindepth", "1", "-delete")
+			world.succeed("find", node.volume, "-mindepth", "1", "-name", link.lost or "*", "-delete")
 			world.invariant(assert.equal, "down", node:reboot())
 			w:stop "a"
 		end)
