@@ -303,7 +303,9 @@ contract["opens the service with the token of token_file, and with another where
 	local last
 	local opens = cloud.login or cloud.list
 	for _, request in ipairs(server:asked()) do
-		if request.path:sub(1, #opens) == opens then last = json.encode(request.headers) .. request.body end
+		-- Azure's concurrent request for power states has the list's prefix, and may arrive last with the old token.
+		local concurrent = cloud.lists and not cloud.lists(request.body, request.path)
+		if request.path:sub(1, #opens) == opens and not concurrent then last = json.encode(request.headers) .. request.body end
 	end
 	assert.truthy(last:find("new\"", 1, true), last)
 end
