@@ -37,7 +37,10 @@ local function unlink_wal_directory(place)
 	log.warn(("etcd needs a directory in place of the link %s, so the WAL will not be in %s. To keep the WAL there, "
 		.. "set ETCD_WAL_DIR to a subdirectory of it before a member's first start"):format(place.wal, target))
 	fs.remove(place.claim)
-	fs.remove(place.wal)
+	local removed, message = fs.remove(place.wal)
+	if removed then return end
+	log.warn(("%s. Once etcd has started, delete %s/claim.json, which could otherwise let this member start on an "
+		.. "empty disk"):format(message, target))
 end
 
 -- Write a claim into the log's directory, durable before it returns -> true | nil, message, code

@@ -573,6 +573,18 @@ describe("datadir", function()
 		assert.equal("link", claim_behind_link(FIRST))
 	end)
 
+	it("names the claim that will remain behind a link that only etcd may delete", function()
+		assert(proc.run { "sh", "-ec", 'mkdir -p "$0/fast"; ln -s fast "$0/link"', dir })
+		local log = require "core.log"
+		local remove, warn, warning = fs.remove, log.warn, nil
+		finally(function() fs.remove, log.warn = remove, warn end)
+		fs.remove = function() return nil, "Permission denied", "denied" end
+		log.warn = function(text) warning = text end
+		assert(claims.joined(datadir.at(dir, path "link"), "5", "6"))
+		assert.same({ "claim.json" }, fs.list(path "fast"))
+		assert.matches("Permission denied. Once etcd has started, delete " .. path "fast/claim.json", warning, 1, true)
+	end)
+
 	it("gives a claim to the user whose directory it is, also behind a link", function()
 		if proc.uid() ~= 0 then pending "only root gives files away" end
 		local function given(uid, gid, at)
