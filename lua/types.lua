@@ -507,10 +507,11 @@ function Permit:take(action) end
 ---@field volume string?       the mount point of the volume that holds the WAL
 ---@field wal_volume boolean?  that volume does not hold the data directory
 ---@field in_fstab boolean?    that volume is mounted at boot, and not by the job
----@field requires_volume boolean?  moreover, no command of the job mounts anything
+---@field requires_volume boolean?  that volume must be mounted, at boot or by a drop-in, before etcd's command runs
 ---@field plain_directory boolean?  the data directory is no symbolic link
 ---@field link_volume string?  otherwise, the mount point of the volume that holds the link
 ---@field awaits_link boolean? the job mounts that volume in a way that a fence would defeat
+---@field requires_link boolean?  a drop-in does so, before etcd's command runs
 ---@field own_peers boolean?   etcd may get its peers from elsewhere than the guard's variables
 ---@field mounts_unfenced boolean?  the job mounts the volume in a way that a fence would defeat
 ---@field copies boolean?      the job may copy, move or link the data into place

@@ -75,9 +75,17 @@ local function has_command(text, programs, targets)
 end
 
 -- SOURCE:VOLUME is how BindPaths= and container runtimes map a directory.
-local function mounts_volume(text, volume)
+local function maps_volume(text, volume)
 	local source = text:match("%f[^%s=\"']([^%s=\"']+):" .. volume:gsub("%p", "%%%0") .. "%f[%s:\"'\0]")
-	return source and source ~= volume or has_command(text, "mount", { volume, "-a" })
+	return source and source ~= volume
+end
+
+local function mounts_volume(text, volume)
+	return maps_volume(text, volume) or has_command(text, "mount", { volume, "-a" })
+end
+
+local function mounts_anything(text)
+	return simplified(text):find "%f[%w]mount%s"
 end
 
 local function copies_data(text, data, wal)
@@ -102,6 +110,16 @@ local function mounted_at_boot(volume)
 	end
 end
 
+local function names_path(text, path)
+	return text:find("%f[%w/._-]" .. path:gsub("%p", "%%%0") .. "%f[^%w._-]") or text:find(assert(quote.sh(path)), 1, true)
+end
+
+local function pre_start_commands(drop_in)
+	local commands = {}
+	for command in drop_in:gsub("\\\n", " "):gmatch "\n%s*ExecStartPre%s*=([^\n]*)" do table.insert(commands, command) end
+	return table.concat(commands, "\n")
+end
+
 ---@param config Config
 ---@param path string  of the job
 ---@param specs table[]  all outputs
@@ -112,11 +130,18 @@ function job_context.inspect(config, path, specs)
 	local function volume_of(directory) return mounts.holding(mountinfo, resolved(directory)) end
 	local argv, data = config.exec or { "etcd" }, mounts.plain(config.env.ETCD_DATA_DIR)
 	local wal = config.wal_dir or config.env.ETCD_WAL_DIR or data .. "/member/wal"
-	local commands = table.concat({ table.concat(argv, " "), added, (read_script(version.path(argv[1]))) }, "\n")
-	local text, volume = with_named_files(commands, 2, { [path] = true }), volume_of(wal)
+	local function expanded(text) return with_named_files(text, 2, { [path] = true }) end
+	local command = expanded(table.concat(argv, " ") .. "\n" .. read_script(version.path(argv[1])))
+	local drop_in = expanded(added)
+	local text, volume = command .. "\n" .. drop_in, volume_of(wal)
 	local mounted_by_job, pre_start = volume and mounts_volume(text, volume), added:find "\n%s*ExecStartPre%s*="
 	local has_shell = not mentions(added, MAY_LACK_SHELL)
 	local tests_contents = mentions(text, TESTS_CONTENTS) and not text:find "mountpoint%s"
+	local function only_drop_in_mounts(point)
+		return mounts_volume(expanded(pre_start_commands(added)), point)
+			and (names_path(drop_in, point) or mounted_at_boot(point))
+			and not (maps_volume(text, point) or mounts_anything((command:gsub("%-%-mount", ""))))
+	end
 	---@type JobContext
 	local job = {
 		resolved_wal = resolved(wal),
@@ -129,12 +154,14 @@ function job_context.inspect(config, path, specs)
 	}
 	job.link_volume = not job.plain_directory and volume_of(data:match "^.*/" or ".") or nil
 	job.awaits_link = job.link_volume and tests_contents and mounts_volume(text, job.link_volume)
-	job.requires_volume = job.in_fstab and has_shell and not simplified(text):find "%f[%w]mount%s"
 	job.mounts_unfenced = mounted_by_job and (job.wal_volume or tests_contents)
+	job.requires_volume = has_shell and (job.in_fstab and not mounts_anything(text)
+		or job.mounts_unfenced and only_drop_in_mounts(volume))
+	job.requires_link = job.awaits_link and only_drop_in_mounts(job.link_volume)
 	-- A drop-in that is installed later may mount the volume too. The guard must not hold that back.
 	local holds_back = job.requires_volume and job.own_peers or config.claimed and job.wal_volume
 	job.fences_again = has_shell and not added:find "\n%s*ExecStart%s*="
-		and (pre_start and (mounted_by_job or job.own_peers) or holds_back)
+		and (pre_start and (mounted_by_job or job.requires_link or job.own_peers) or holds_back)
 	return job
 end
 

@@ -6,6 +6,7 @@ local scratch = require "spec.support.scratch"
 
 local MOUNTINFO = "1 1 8:1 / / rw\n2 1 8:2 / /vol rw\n3 1 8:3 / /fast rw\n"
 local FSTAB = "/dev/sdb /vol ext4 nofail\n"
+local IF_EMPTY = "ExecStartPre=sh -c 'test -e /vol/etcd || $DIR/inner'"
 
 -- Each has the fields that must be set. The data is in /vol/etcd, and $DIR/inner is a script that mounts /vol.
 local CASES = {
@@ -25,6 +26,12 @@ local CASES = {
 	["a configuration file"] = { "own_peers", output = "yaml" },
 	["an output that the wrapper reads"] = { "own_peers", output = "shell", script = ". $DIR/output" },
 	["a drop-in that mounts"] = { "fences_again", drop_in = "\rExecStartPre=-$DIR/inner\r" },
+	["a mount that a drop-in may skip"] = { "fences_again mounts_unfenced requires_volume", drop_in = IF_EMPTY,
+		script = "docker run --mount type=bind,src=/vol,dst=/vol" },
+	["a mount that a drop-in only names"] = { "fences_again mounts_unfenced", drop_in = "Environment=HOOK=$DIR/inner\nExecStartPre=ls /vol" },
+	["a mount that the wrapper may repeat"] = { "fences_again mounts_unfenced", drop_in = IF_EMPTY, script = "$DIR/inner" },
+	["a mount that a container may replace"] = { "fences_again mounts_unfenced", drop_in = IF_EMPTY, script = "docker run -v /a:/vol" },
+	["a drop-in's mount of an unknown path"] = { "fences_again mounts_unfenced", drop_in = "ExecStartPre=sh -c 'ls /mnt/vol/* || mount $X'" },
 	["a unit that may have no shell"] = { "", drop_in = "ExecStartPre=+mount /vol\nNoExecPaths=/" },
 	["a volume that is mounted at boot"] = { "in_fstab requires_volume", fstab = FSTAB },
 	["a volume that a drop-in may mount"] = { "in_fstab", fstab = FSTAB, drop_in = "ExecStartPre=mount /dev/sdb" },

@@ -62,19 +62,21 @@ update_fence() {
 	fi
 }
 
-# An empty disk could be mounted over the fence just before etcd looks. /etc/fstab shows that the job need not mount it.
+# For a volume that /etc/fstab or a drop-in should have mounted by now. An empty disk could be mounted over the fence
+# just before etcd looks, and a drop-in's volume may have no fence.
 require_volume() {
 	has_wal || has_first_start_claim && return
-	has_never_started && return # if claimed
+	has_never_started && return # if fence_suffices
 	etcd_still_gets_peers || return 0 # if reads_variables
-	mountpoint -q @volume || exit 1
+	mountpoint -q @volume || exit 1 # if requires_volume
+	mountpoint -q @holder || exit 1 # if requires_link
 }
 
 # A drop-in's ExecStartPre= runs after the guard, and may mount a volume over the fence, or over a claim that the guard
 # has accepted. ExecStartPost= may be rewriting the record by now, so an empty one proves nothing.
 # The program is found as systemd finds it, whatever the service's PATH is.
 update_fence_and_exec() {
-	require_volume # if requires_volume
+	require_volume # if requires_mount
 	if ! has_first_start_claim && test -n "${GUARD_FOUND_CLAIM:-$(grep -s GUARD_FOUND_CLAIM "$record")}"; then
 		remove_fence
 	else

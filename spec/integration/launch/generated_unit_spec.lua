@@ -36,6 +36,15 @@ local LINKS = {
 		drop_in = "ExecStartPre=$NODE/attach-if-empty true", exec = OWN_PEERS, output = "docker" },
 }
 
+-- In each, etcd would get its peers.
+local SKIPPED_MOUNTS = {
+	["--env-file"] = { exec = OWN_PEERS, output = "docker" },
+	["--env-file, and a WAL volume"] = { exec = OWN_PEERS, output = "docker", volume = "wal" },
+	["--env-file, and a link out of the volume"] = { OUT, exec = OWN_PEERS, output = "docker" },
+	["a read-only /etc"] = { read_only = true },
+	["a read-only /etc, and a link out of the volume"] = { OUT, read_only = true },
+}
+
 -- The first attempt fails on an invalid setting. Returns the log of `run`.
 local function join(node)
 	local log = node:command(0, "run", "--no-exec")
@@ -162,6 +171,29 @@ describe("a generated unit", function()
 			node:power_off()
 			world.succeed("find", node.volume, "-mindepth", "1", "-name", link.lost or "*", "-delete")
 			world.invariant(assert.equal, "down", node:reboot())
+			w:stop "a"
+		end)
+	end
+
+	for name, setup in pairs(SKIPPED_MOUNTS) do
+		world.it("stays down if a drop-in has skipped its mount, with " .. name, function(w)
+			w:list { "a" }
+			setup.mounts, setup.early, setup.drop_in = true, true, "ExecStartPre=$NODE/attach-if-empty true"
+			local node = job_node.new(w, "a", setup)
+			if setup[1] then
+				node:must("sh", "-ec", node:expand(setup[1]))
+				w.machines.a.data = node.point .. "/etcd"
+			end
+			node:command(0, "run", "--no-exec")
+			node:load()
+			for _, result in ipairs { "created", "opened" } do
+				node:power_off()
+				world.write(node.point .. "/stray", "")
+				world.invariant(assert.equal, "down", node:start())
+				assert(fs.remove(node.point .. "/stray"))
+				assert.equal(result, node:reboot())
+				w:must_put("a", "key", "value")
+			end
 			w:stop "a"
 		end)
 	end
