@@ -45,6 +45,7 @@ EnvironmentFile=-%s
 local PROGRAM = [[
 Environment='START_GUARD=\
   %s \
+  PATH=$PATH:/usr/bin:/bin; \
   "$0" "$@"'
 ]]
 

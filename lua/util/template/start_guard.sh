@@ -74,7 +74,7 @@ require_volume() {
 
 # A drop-in's ExecStartPre= runs after the guard, and may mount a volume over the fence, or over a claim that the guard
 # has accepted. ExecStartPost= may be rewriting the record by now, so an empty one proves nothing.
-# The program is found as systemd finds it, whatever the service's PATH is.
+# The program is found as systemd finds it, and gets the service's PATH without what guard.lua has appended.
 update_fence_and_exec() {
 	require_volume # if requires_mount
 	if ! has_first_start_claim && test -n "${GUARD_FOUND_CLAIM:-$(grep -s GUARD_FOUND_CLAIM "$record")}"; then
@@ -83,6 +83,7 @@ update_fence_and_exec() {
 		update_fence
 	fi
 	program=$(PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin command -v "$1") || program=$1
+	PATH=${PATH%:/usr/bin:/bin}
 	shift
 	exec "$program" "$@"
 }

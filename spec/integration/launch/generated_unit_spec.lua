@@ -198,6 +198,18 @@ describe("a generated unit", function()
 		end)
 	end
 
+	world.it("is guarded with a PATH that lacks the guard's programs, and passes that PATH on", function(w)
+		local node = only_node(w, { mounts = true, early = true,
+			drop_in = "Environment=PATH=/opt/etcd\nExecStartPre=env PATH=/usr/bin:/bin $NODE/attach-if-empty true" })
+		assert.equal("created", node:reboot())
+		w:must_put("a", "key", "value")
+		assert.equal("opened", node:reboot())
+		node:must("sh", "-c", "grep -qzx PATH=/opt/etcd /proc/$(systemctl show --value -p MainPID etcd)/environ")
+		lose_disk(node)
+		world.invariant(assert.equal, "down", node:reboot())
+		w:stop "a"
+	end)
+
 	world.it("leaves no claim behind a linked WAL directory, which etcd replaces", function(w)
 		w:list { "a" }
 		local node = job_node.new(w, "a", { volume = "wal" })
