@@ -61,6 +61,11 @@ local function processes(systemctl)
 	return table.concat(names, " ")
 end
 
+-- The supervisor also has short-lived children.
+local function await_one_etcd(systemctl)
+	world.await_match("^etcd%S* etcd%-bootstrap$", function() return processes(systemctl) end)
+end
+
 local function drop_in(w, systemctl, settings)
 	world.write(w:machine "a".dir .. "/units/etcd.service.d/user.conf", "[Service]\n" .. settings .. "\n")
 	assert.equal(0, systemctl("daemon-reload").status)
@@ -189,7 +194,7 @@ describe("under systemd", function()
 		assert.is_true((kept.ready(w, "a")))
 		assert.equal("active", show(systemctl, "ActiveState"))
 		assert.matches("^run", show(systemctl, "StatusText"))
-		assert.matches("^etcd%S* etcd%-bootstrap$", processes(systemctl))
+		await_one_etcd(systemctl)
 		local id, main = w:converge "a", show(systemctl, "MainPID")
 
 		for _, invalid in ipairs { "no_such_key = 1", "}", 'etcd = { data_dir = "/var/lib/other" }' } do
@@ -337,7 +342,7 @@ describe("under systemd", function()
 			world.wait(function()
 				return show(systemctl, "NRestarts") == tostring(n) and show(systemctl, "ActiveState") == "active"
 			end, 60, "the unit is active again after " .. signal)
-			assert.matches("^etcd%S* etcd%-bootstrap$", processes(systemctl))
+			await_one_etcd(systemctl)
 			assert.equal(before, w:members("a").ids)
 		end
 		assert.equal(0, systemctl("stop", "etcd").status)
