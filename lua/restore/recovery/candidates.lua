@@ -3,6 +3,7 @@
 local check = require "util.check"
 local clusters = require "facts.clusters"
 local database = require "etcd.storage.database"
+local known_members = require "reconcile.observe.known_members"
 local ranking = require "restore.recovery.ranking"
 local stored_alarms = require "restore.stored_alarms"
 local tables = require "util.tables"
@@ -19,10 +20,18 @@ local function candidate(progress, fields)
 	return fields
 end
 
+-- A restarted etcd serves older lists while it replays its WAL. The stored lists count as far as they agree, because
+-- either may have former members.
+local function member_count(run, f)
+	local served = (tables.find(f.clusters, "id", f.data_dir.cluster_id) or {}).members or {}
+	local stored = database.members(run.place.database)
+	if not served[1] then return #stored end
+	return math.max(#served, math.min(#stored, #(known_members.recall(run, f.data_dir.cluster_id) or {})))
+end
+
 -- In a smaller cluster, a second survivor restores quorum. The advice is then to start it, not to compare it.
 local function needs_more_than_two(run, f)
-	local seen = tables.find(f.clusters, "id", f.data_dir.cluster_id)
-	return clusters.majority(#(seen and seen.members[1] and seen.members or database.members(run.place.database))) > 2
+	return clusters.majority(member_count(run, f)) > 2
 end
 
 local function is_corrupt(run, probe)
