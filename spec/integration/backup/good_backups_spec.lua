@@ -122,8 +122,9 @@ describe("a backup", function()
 			return busted.pending "no rights to mount a file system"
 		end
 		local _ <close> = setmetatable({}, { __close = function() world.succeed("umount", "--lazy", store) end })
+		-- Leaves too little for a backup, but enough for the pages by which the database may have grown.
 		local function fill()
-			proc.run { "sh", "-c", 'cat /dev/zero >>"$0"', store .. "/filler" }
+			proc.run { "sh", "-c", 'cat /dev/zero >>"$0"; truncate --size=-16K "$0"', store .. "/filler" }
 		end
 		w:founded "a"
 		local names = {}
@@ -132,6 +133,7 @@ describe("a backup", function()
 			fill()
 			history.configure(w, "keep = 2")
 			names[i] = back_up(w, "a", tostring(i))
+			assert.is_true(fs.stat(("%s/%s.db"):format(store, names[i])).size > 16 << 10)
 			assert.same({ names[i - 1], names[i] }, (history.listed(w, "a")))
 		end
 		history.configure(w, "keep = 1")
