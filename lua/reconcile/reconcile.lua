@@ -2,13 +2,12 @@
 -- time is up.  Whoever keeps a machine for longer takes the same turns, one by one.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
-local gate = require "core.gate"
 local log = require "core.log"
 local task = require "core.task"
 local later = require "util.lazy"
 local actions = later "reconcile.apply.actions"
 local alarms = later "report.alarms"
-local approval = later "reconcile.approval"
+local amendments = require "reconcile.amendments"
 local look = require "reconcile.observe.observe"
 local attribution = later "report.attribution"
 local marker = later "standing.marker"
@@ -17,7 +16,6 @@ local once = require "util.once"
 local report = later "report.plan"
 local rules = require "util.rule"
 local steps = later "reconcile.apply.history"
-local guarded = require "util.guarded"
 local private = require "util.private"
 local tables = require "util.tables"
 
@@ -42,131 +40,6 @@ local GARBAGE = 130 -- percent to which memory grows before garbage is looked fo
 
 -- Judge -------------------------------------------------------------------------------------------
 
--- What the gate says of a plan, or of another action that has to come first -> Turn
-local function weigh(judge, f, plan, action)
-	local asked = action == plan.action and plan or { action = action }
-	local permit, message, rule, standalone = gate.check(f, asked, judge.overrides)
-	if rule == "paused" and f.pause_unknown then message, standalone = f.pause_unknown, true end
-	return {
-		facts = f, plan = plan, action = action, permit = permit,
-		refusal = not permit and { rule = rule, message = message, standalone = standalone } or nil,
-		final = permit ~= nil and actions[action].final == true,
-	}
-end
-
--- Whether what keeps a founding from its next step may be that the marker is not reserved for it.
-local function unreserved(turn)
-	local f, rule = turn.facts, turn.refusal and turn.refusal.rule
-	if not f.marker_configured then return false end
-	local bootstraps = turn.plan.action == "new" or turn.plan.action == "restore"
-	return bootstraps and rule == "marker" or f.found == "refused" and rule == "roll-call"
-end
-
--- The marker is reserved in a step of its own, before the one that is planned.  The step passes every rule that `new`
--- passes: a marker reserved by a machine that may not found then would keep the others waiting.
-local function reserve_first(judge, turn)
-	local first = weigh(judge, turn.facts, turn.plan, "reserve")
-	if not first.permit then return first end
-	first.plan = guarded.copy(turn.plan)
-	first.plan.reason = turn.plan.reason .. "; writing the bootstrap marker first"
-	return first
-end
-
-local UNREMEMBERED <const> = { start = true, wait = true, fail = true }
-
--- Without a memory nothing may be done that must be remembered.
-local function without_memory(plan, why)
-	if UNREMEMBERED[plan.action] then return plan end
-	return { action = "wait", reason = "cannot proceed until the state directory is writable: " .. why }
-end
-
--- A new member without a usable certificate would count towards quorum but never connect.
-local function without_certificate(plan, f)
-	local data = f.data_dir.state
-	if data == "member" or plan.action == "fail" or data == "hidden" and plan.action == "start" then return plan end
-	return { action = "wait", reason = f.me.no_certificate }
-end
-
--- The gate refuses this start under every policy, and waiting would not change that.
-local function with_incomplete_data(plan, f)
-	local advice = f.cluster and f.cluster.id == f.data_dir.cluster_id and "run `etcd-bootstrap repair`" or plan.advice
-		or "leave the data in place, since its database may have the newest writes. If other members regain quorum, "
-		.. "this one can be repaired. Otherwise the cluster needs a recovery"
-	return { action = "fail", row = plan.row, advice = advice,
-		reason = ("the data is incomplete: %s (see the runbook damaged-data.md)"):format(f.data_dir.incomplete) }
-end
-
--- No room is made or advised in a cluster that this node may not join: a member there can have this node's name.
-local function with_partial_list(plan, partial, rows)
-	if partial.foreign and (plan.action == "wait" or plan.action == "remove") then
-		return { action = "wait", reason = partial.foreign, cause = "foreign-cluster", warn = true, row = plan.row }
-	end
-	if partial.doubt and plan.action == "wait" and attribution.waits_for_room(plan, rows) then
-		return { action = "wait", advice = partial.doubt.advice, cause = "member-unlisted", row = plan.row, exit = plan.exit,
-			reason = ("this node cannot join yet, and %s; %s"):format(partial.doubt.detail, partial.doubt.advice) }
-	end
-	if partial.recorded and partial.own or partial.unknown or plan.action ~= "add" then return plan end
-	plan = guarded.copy(plan)
-	plan.warn, plan.reason = true, ("%s. The cluster could be a neighbour's: %s, and the instance list lacks these "
-		.. "running voters: %s"):format(plan.reason, partial.recorded and "it has an etcd.token that this node does not set"
-			or "it has no record of its etcd.token", table.concat(partial.unlisted, ", "))
-	return plan
-end
-
--- The policy does not see a cluster at secondary addresses, and would blame the nodes that do not answer its roll call.
-local function with_unproven(plan, f)
-	local reason, _, advice = gate.foreign_cluster(f)
-	if plan.action == "start" and f.data_dir.state == "hidden" then
-		local outcome = f.me.running and "an etcd is running here, but "
-			or "etcd gets no peers, so it starts only if it has its data: "
-		return { action = "start", reason = outcome .. reason, warn = true, row = plan.row }
-	end
-	if f.clusters[1] or plan.action ~= "wait" and plan.action ~= "claim" then return plan end
-	return { action = "wait", reason = reason, advice = advice, cause = "address-ambiguous", warn = true, row = plan.row }
-end
-
--- Returns the turn for a removal that the gate permits. The facts of a read-only command have no approvals.
-local function with_approval(judge, turn)
-	local f, plan = turn.facts, turn.plan
-	local own = approval.own_member(f)
-	if plan.member == own then return turn end
-	if own and not f.me.running and not f.supervised then
-		local start = weigh(judge, f, { action = "start", warn = true,
-			reason = "starting etcd instead of waiting for the approval of a removal: " .. plan.reason }, "start")
-		if start.permit then return start end
-	end
-	if not f.approvals then
-		turn.plan = guarded.copy(plan)
-		turn.plan.reason = plan.reason .. "; the policy's approve function would be asked first"
-		return turn
-	end
-	local wait = approval.wait(f, plan)
-	turn = wait and weigh(judge, f, wait, "wait") or turn
-	turn.eviction = plan
-	return turn
-end
-
--- Returns the turn for a proposed plan, or for the reason why the policy proposed none.
-local function review(judge, f, rows, plan, why)
-	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
-	plan = plan or { action = "start", warn = true,
-		reason = why .. ". Starting etcd anyway because the data directory is intact" }
-	if f.data_dir.incomplete and plan.action == "start" then plan = with_incomplete_data(plan, f) end
-	if f.partial_list then plan = with_partial_list(plan, f.partial_list, rows) end
-	if f.unproven then plan = with_unproven(plan, f) end
-	if f.me.no_certificate then plan = without_certificate(plan, f) end
-	if judge.unkept then plan = without_memory(plan, judge.unkept) end
-	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
-		plan = guarded.copy(plan)
-		plan.warn, plan.reason = true, ("%s. The new cluster starts empty, because the safety rule previous-cluster is "
-			.. "disabled. Ignored evidence of an earlier cluster: %s"):format(plan.reason, f.previous_cluster.evidence)
-	end
-	f.clock = (judge.clock or task.now)()
-	local turn = weigh(judge, f, plan, plan.action)
-	if judge.needs_approval and turn.permit and plan.action == "remove" then return with_approval(judge, turn) end
-	return unreserved(turn) and reserve_first(judge, turn) or turn
-end
-
 -- What is to be done about these facts: `judge.propose` proposes, the gate has the last word.  Nothing is asked and
 -- nothing changed, and no run is needed: recorded facts are judged like those of a look.
 ---@param judge Judge
@@ -175,10 +48,11 @@ end
 function turns.judge(judge, f)
 	observers.notify(judge.observers, "deciding", f)
 	local rows, plan, failure = rules.collect(judge.propose, f)
-	local turn, why, code = review(judge, f, rows, plan, failure)
-	observers.notify(judge.observers, "decided",
-		{ facts = f, rows = rows, overrides = judge.overrides or {}, turn = turn, error = why })
-	return turn, why, code
+	local turn = amendments.apply(judge, f, { plan = plan, error = failure, rows = rows })
+	observers.notify(judge.observers, "decided", { facts = f, rows = rows, proposed = plan,
+		overrides = judge.overrides or {}, turn = turn, error = not turn and failure or nil })
+	if not turn then return nil, failure, "usage" end
+	return turn
 end
 
 -- Look --------------------------------------------------------------------------------------------
@@ -315,7 +189,7 @@ function turns.next(run)
 	if not fit then return nil, unfit end
 	if turn.permit and turn.action ~= "wait" then -- the rehearsal and the policy's listener may have taken their time
 		turn.facts.clock = task.now()
-		turn = weigh(run, turn.facts, turn.plan, turn.action)
+		turn = amendments.submit(run, turn.facts, turn.plan, turn.action)
 	end
 	if turn.final and run.acts and turn.facts.inventory_why then
 		log.warn(("continuing without the instance list, because discovery failed: %s"):format(turn.facts.inventory_why))

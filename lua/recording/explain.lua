@@ -153,7 +153,7 @@ function explain.gate(turn, overrides)
 	return lines[1] and lines or { ("no safety rule applies to the action `%s`"):format(turn.action) }
 end
 
----Returns a line for each decision rule that was evaluated, and then for each safety rule.
+---Returns a line for each decision rule that was evaluated, each amendment that applied, and each safety rule.
 ---@param decision Decision
 ---@return string[]
 function explain.lines(decision)
@@ -164,9 +164,12 @@ function explain.lines(decision)
 		lines[i] = ("row %s: %s: %s"):format(label, row[3], result.action and ("yes: %s"):format(result.action) or "no")
 		decided = result.action or decided
 	end
-	local proposed = turn and (turn.eviction or turn.plan).action
-	if turn and decided ~= proposed then
-		table.insert(lines, ("the policy's decide function chose its own action: %s"):format(proposed))
+	if decision.proposed and decision.proposed.action ~= decided then
+		table.insert(lines, ("the policy's decide function chose its own action: %s"):format(decision.proposed.action))
+	end
+	for _, applied in ipairs(turn and turn.amendments or {}) do
+		table.insert(lines, ("amendment %s: %s: %s"):format(applied.amendment.name, applied.amendment.condition,
+			applied.action))
 	end
 	for _, line in ipairs(turn and explain.gate(turn, decision.overrides) or {}) do table.insert(lines, line) end
 	for i, line in ipairs(lines) do lines[i] = terminal.escape(line) end

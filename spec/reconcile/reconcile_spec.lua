@@ -77,7 +77,8 @@ local fakes = {
 		end,
 	}, { __index = gate }),
 }
-for _, name in ipairs { "reconcile.apply.membership", "reconcile.apply.actions", "reconcile.reconcile" } do fakes[name] = fresh(name, fakes) end
+for _, name in ipairs { "reconcile.apply.membership", "reconcile.apply.actions", "reconcile.amendments",
+	"reconcile.reconcile" } do fakes[name] = fresh(name, fakes) end
 local turns = fakes["reconcile.reconcile"]
 
 local levels = { "debug", "info", "warn", "error" }

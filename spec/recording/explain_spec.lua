@@ -94,10 +94,10 @@ rule restore for start: no backup to restore: passes]] },
 end)
 
 describe("a plan is explained", function()
-	local function lines_of(propose)
+	local function lines_of(propose, f, judge)
 		local said
 		local observer = { decided = function(decision) said = explain.lines(decision) end }
-		turns.judge({ propose = propose, observers = { observer } }, founding())
+		turns.judge(build.with({ propose = propose, observers = { observer } }, judge), f or founding())
 		return said
 	end
 
@@ -116,5 +116,46 @@ describe("a plan is explained", function()
 	it("by the policy's own rule where no row has decided so", function()
 		assert.same({ "the policy's decide function chose its own action: wait", "no safety rule applies to the action `wait`" },
 			lines_of(function() return { action = "wait", reason = "no" } end))
+	end)
+
+	local MEMBER = { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a" }
+	local function uncertified(f)
+		f.me.no_certificate = "the CA is down"
+		return f
+	end
+	local function unlisted() return changing { partial_list = { unlisted = { "c" } } } end
+	local function with_dead_member()
+		return build.seen({ a = build.etcd("a", "quorum", build.members "abc"), b = build.etcd("b", "quorum", build.members "abc"),
+			c = build.probe("c", "refused") }, "abcd", { c = "dead" }, { me = build.facts("d", "abcd").me })
+	end
+	-- The proposed action, the facts, and the amendments with the action after each.
+	for _, case in ipairs {
+		{ false, founding { data_dir = MEMBER }, "policy-error start" },
+		{ false, founding { data_dir = build.with({ incomplete = "x" }, MEMBER) }, "policy-error start, incomplete-data fail" },
+		{ "add", unlisted(), "unlisted-voters add" },
+		{ "add", uncertified(unlisted()), "unlisted-voters add, no-certificate wait" },
+		{ "claim", founding { unproven = { cluster_id = "77", peer_url = build.url "b" } }, "ambiguous-address wait" },
+		{ "claim", founding(), "unwritable-state wait", judge = { unkept = "read-only" } },
+		{ "claim", founding { rebootstrap = true, previous_cluster = { evidence = "x" } }, "rebootstrap claim" },
+		{ "remove", with_dead_member(), "approval remove", judge = { needs_approval = true } },
+		{ "remove", build.with(with_dead_member(), { approvals = {} }), "approval wait", judge = { needs_approval = true } },
+		{ "claim", founding { found = "refused" }, "marker-first reserve", judge = { clock = function() return founding().clock end } },
+		{ "standby", unlisted(), "" },
+	} do
+		it(("by the amendments that applied (%s), which are not credited to the policy"):format(case[3]), function()
+			local plan = case[1] and { action = case[1], reason = "r", member = build.id "c", members = build.founders "abc" }
+			local text, applied = table.concat(lines_of(function() return plan or nil, "boom" end, case[2], case.judge), "\n"), {}
+			for name, action in text:gmatch "amendment ([%l-]+): [^\n]+: (%l+)\n" do table.insert(applied, name .. " " .. action) end
+			assert.equal(case[3], table.concat(applied, ", "), text)
+			assert.equal(case[1], text:match "chose its own action: (%l+)" or false)
+		end)
+	end
+
+	it("by the amendments that the manual lists, in its order", function()
+		local section = assert(require "core.fs".read "docs/reference/decision-rules.md"):match "\n## Amendments(.-)\n## "
+		local documented, names = {}, {}
+		for name in section:gmatch "\n| `([%l-]+)`" do table.insert(documented, name) end
+		for i, amendment in ipairs(require "reconcile.amendments".LIST) do names[i] = amendment.name end
+		assert.same(names, documented)
 	end)
 end)
