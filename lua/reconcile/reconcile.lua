@@ -1,5 +1,5 @@
--- reconcile.lua - a turn is a look, a judgement of it, and at most one step; a run is turns until a plan is final or
--- time is up.  Whoever keeps a machine for longer takes the same turns, one by one.
+-- The reconcile loop, in the order of a pass: observe and decide, log the plan, take at most one step, and pause.
+-- `settle` repeats that until a plan is final or the time is up. A supervisor calls the same stages one by one.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local log = require "core.log"
@@ -13,6 +13,7 @@ local attribution = later "report.attribution"
 local marker = later "standing.marker"
 local observers = require "reconcile.observers"
 local once = require "util.once"
+local pacing = later "reconcile.pacing"
 local report = later "report.plan"
 local rules = require "util.rule"
 local steps = later "reconcile.apply.history"
@@ -36,10 +37,6 @@ local turns = {}
 
 local state_of = private()
 
-local GARBAGE = 130 -- percent to which memory grows before garbage is looked for, in a run that may wait for months
-
--- Judge -------------------------------------------------------------------------------------------
-
 -- What is to be done about these facts: `judge.propose` proposes, the gate has the last word.  Nothing is asked and
 -- nothing changed, and no run is needed: recorded facts are judged like those of a look.
 ---@param judge Judge
@@ -55,8 +52,6 @@ function turns.judge(judge, f)
 	return turn
 end
 
--- Look --------------------------------------------------------------------------------------------
-
 -- The marker learns that the founding is over when what runs is what it is reserved for; when it is not, a person does.
 local function confirm(run, f)
 	local known, cluster = f.marker, f.cluster
@@ -68,23 +63,23 @@ local function confirm(run, f)
 	end
 end
 
--- (waits) Looks and judges.  No plan but `start` may rest on a quick look, which leaves much out: then all are asked.
+---(waits) Observes and decides. It does so again in full if the plan needs more than a quick or an early pass has seen.
 ---@param run Run
 ---@return Turn|nil, string?, Code?  as of turns.judge
 function turns.take(run)
-	local approvals, began = run.approvals, task.now()
+	local approvals, began, early = run.approvals, task.now(), run.memory.early
 	local f = look.look(run)
+	run.memory.early = nil
 	if run.acts then confirm(run, f) end
 	if approvals then approvals:observe(f, began, task.now()) end
 	local turn, why, code = turns.judge(run, f)
+	if early and pacing.needs_new_list(f, turn) then return turns.take(run) end
 	if approvals and not f.quick then approvals:update(f, turn) end
 	local enough = not f.quick or turn and turn.permit and turn.plan.action == "start"
 	if enough then return turn, why, code end
 	run.memory.insufficient = true
 	return turns.take(run)
 end
-
--- Tell --------------------------------------------------------------------------------------------
 
 -- A supervisor begins a new run whenever etcd exits, so recent warnings are remembered across runs.
 local function log_plan(run, turn, lines)
@@ -119,8 +114,6 @@ function turns.tell(run, turn)
 	steps.event(run, refusal and "refusal" or "plan", plan, refusal and { rule = refusal.rule, message = refusal.message })
 end
 
--- Step --------------------------------------------------------------------------------------------
-
 -- (waits) Before the first step for a machine without data: whether it could use what the step prepares.  A member that
 -- cannot be started is one that the others wait for.
 local function rehearse(run, turn)
@@ -131,6 +124,25 @@ local function rehearse(run, turn)
 	local ok, why = rehearsal(run, turn.facts)
 	state_of(run).rehearsed = ok
 	return ok, why
+end
+
+-- (waits) A turn up to its step: looked, judged, told, and what the first step needs tried.
+---@param run Run
+---@return Turn|nil, string?, Code?  nil: as of turns.judge, or without a code where a rehearsal failed
+function turns.next(run)
+	local turn, why, code = turns.take(run)
+	if not turn then return nil, why, code end
+	turns.tell(run, turn)
+	local fit, unfit = rehearse(run, turn)
+	if not fit then return nil, unfit end
+	if turn.permit and turn.action ~= "wait" then -- the rehearsal and the policy's listener may have taken their time
+		turn.facts.clock = task.now()
+		turn = amendments.submit(run, turn.facts, turn.plan, turn.action)
+	end
+	if turn.final and run.acts and turn.facts.inventory_why then
+		log.warn(("continuing without the instance list, because discovery failed: %s"):format(turn.facts.inventory_why))
+	end
+	return turn
 end
 
 -- How an error names the actions whose own names mean nothing to an operator.
@@ -160,41 +172,16 @@ function turns.step(run, turn)
 	-- What went through in the turn before as well has had no effect yet, and may never have one.
 	run.memory.stepped = turn.action .. " " .. (turn.plan.member or "")
 	if run.memory.stepped == before then return nil end
+	pacing.progress(run)
 	observers.notify(run.observers, "acted", turn.action, since)
 	return true
 end
 
--- (waits) Until the next turn: the policy's interval, give or take a half, so that machines do not act in step.  What
--- was learned is on the disk by then.
+---(waits) Waits for the next pass; see pacing.lua.
 ---@param run Run
-function turns.pause(run)
-	local since = task.now()
-	run.state:save()
-	-- A new pause takes effect only after a collection, which the initial one may put off for tens of megabytes.
-	if collectgarbage("setpause", GARBAGE) ~= GARBAGE then collectgarbage() end
-	local interval = run.policy.interval * (0.5 + math.random())
-	interval = math.max(0, math.min(interval, look.left(run)))
-	if run.approvals then run.approvals:sleep(interval) else task.sleep(interval) end
-	observers.notify(run.observers, "acted", "wait", since)
-end
-
--- (waits) A turn up to its step: looked, judged, told, and what the first step needs tried.
----@param run Run
----@return Turn|nil, string?, Code?  nil: as of turns.judge, or without a code where a rehearsal failed
-function turns.next(run)
-	local turn, why, code = turns.take(run)
-	if not turn then return nil, why, code end
-	turns.tell(run, turn)
-	local fit, unfit = rehearse(run, turn)
-	if not fit then return nil, unfit end
-	if turn.permit and turn.action ~= "wait" then -- the rehearsal and the policy's listener may have taken their time
-		turn.facts.clock = task.now()
-		turn = amendments.submit(run, turn.facts, turn.plan, turn.action)
-	end
-	if turn.final and run.acts and turn.facts.inventory_why then
-		log.warn(("continuing without the instance list, because discovery failed: %s"):format(turn.facts.inventory_why))
-	end
-	return turn
+---@param turn Turn?  of the pass that has just ended; without it, the pause is never cut short
+function turns.pause(run, turn)
+	pacing.pause(run, turn)
 end
 
 -- (waits) Turns until a plan is final and permitted, or time is up.
@@ -205,7 +192,7 @@ function turns.settle(run)
 		local turn, why, code = turns.next(run)
 		if not turn then return nil, why, code end
 		if turn.final or look.left(run) <= 0 then return turn end
-		if not turns.step(run, turn) then turns.pause(run) end
+		if not turns.step(run, turn) then turns.pause(run, turn) end
 	end
 end
 

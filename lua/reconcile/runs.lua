@@ -41,6 +41,7 @@ runs.LONG_PASS_TIMEOUT = 300 -- seconds for a pass while booting; any pass besid
 ---@class Memory  What several modules share between passes. The state of a single module is kept with util.private.
 ---@field turn integer  the number of the last pass
 ---@field probes table<string, Probe>?  of the last pass
+---@field early boolean?  the pass that comes next, or is observing, is an early one; see pacing.lua
 ---@field stepped string?  the change that the last pass made
 ---@field insufficient boolean?  a quick pass was not enough to decide, so no other is tried
 ---@field history Step[]  see apply/history.lua

@@ -141,7 +141,9 @@ local function observer_of(self)
 	local undecided ---@type Facts?
 	local encoded = setmetatable({}, { __mode = "k" }) -- by facts: the supervisor decides in several tasks
 	function observer.policy_read(primitive, key, value) self.reads[primitive][key] = value end
-	function observer.probing(run) pass, about.last = run.memory.turn + 1, run.state:last() end
+	function observer.probing(run)
+		pass, about.last = run.memory.turn + (run.memory.early and 0 or 1), run.state:last()
+	end
 	function observer.probed(f) undecided = f end
 	function observer.registered(results) about.registered = results end
 	function observer.deciding(f)

@@ -7,7 +7,7 @@ describe("the pause between passes", function()
 		finally(function() collectgarbage("setpause", previous) end)
 		collectgarbage()
 		local live, peak = collectgarbage "count", 0
-		reconcile.pause { state = { save = function() end }, policy = { interval = 0 }, deadline = 0 }
+		reconcile.pause { state = { save = function() end }, policy = { interval = 0 }, deadline = 0, memory = { turn = 1 } }
 		for _ = 1, 6 * live // 1 do
 			local _ = ("x"):rep(1024)
 			peak = math.max(peak, collectgarbage "count")

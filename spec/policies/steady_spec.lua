@@ -511,6 +511,14 @@ describe("steady", function()
 		assert.equal("remove", steady {}(f).action)
 	end)
 
+	it("evicts in the pass that first sees the death only if there is no grace period", function()
+		local f = seen { members = { member(2), member(3), member(4) }, inventory = inventory({ "live", "live", "live", "dead" }, { desired = 3 }),
+			see = { [2] = "quorum", [3] = "quorum" }, journal = dead(true, 1000.7) }
+		assert.equal("remove", steady { evict_after = 0 }(f).action)
+		f.now = 1001
+		assert.equal("wait", steady { evict_after = 1 }(f).action)
+	end)
+
 	it("counts the grace of absence on its own", function()
 		local f = seen { members = { member(2), member(3), member(4) }, see = { [2] = "quorum", [3] = "quorum" },
 			journal = dead(false, 1000 - 599) }

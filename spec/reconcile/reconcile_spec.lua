@@ -78,7 +78,7 @@ local fakes = {
 	}, { __index = gate }),
 }
 for _, name in ipairs { "reconcile.apply.membership", "reconcile.apply.actions", "reconcile.amendments",
-	"reconcile.reconcile" } do fakes[name] = fresh(name, fakes) end
+	"reconcile.pacing", "reconcile.reconcile" } do fakes[name] = fresh(name, fakes) end
 local turns = fakes["reconcile.reconcile"]
 
 local levels = { "debug", "info", "warn", "error" }
@@ -139,10 +139,17 @@ describe("turns.step", function()
 		assert.equal(1, #run.state:journal().asked_remove)
 	end)
 
-	it("lets a second pass after its own slot is removed, for the same id would come again, and tells of the change", function()
+	it("does not wait after removing its own member that had started", function()
+		assert.is_true(step(a_run(), joining(), build.with({ own = true }, REMOVE)))
+		assert.same({ "save", "change remove" }, did)
+	end)
+
+	it("waits after removing its own unstarted member, whose ID would recur, and reports the change", function()
 		local heard
 		local run = a_run { policy = { etcd = { tls = {} }, on = function(event) heard = event.kind end } }
-		step(run, joining(), build.with({ own = true }, REMOVE))
+		local f = joining()
+		f.cluster.members[3].started = false
+		step(run, f, build.with({ own = true }, REMOVE))
 		assert.same({ "save", "change remove", "sleep 2" }, did)
 		assert.equal("change", heard)
 		says = { ["change remove"] = { nil, "no", "quorum" } }
@@ -593,6 +600,19 @@ describe("turns.settle", function()
 			assert.is_true(did[i] == "save" and seconds >= 1 and seconds <= 3)
 		end
 		assert.same({ "info: wait: b is silent" }, said)
+	end)
+
+	it("repeats an early pass with a new list before it removes a member", function()
+		for plan, expected in pairs { [REMOVE] = { true, false }, [WAIT] = { true } } do
+			local run, early = settling { plan }, {}
+			says.look = function()
+				table.insert(early, run.memory.early == true)
+				return joining()
+			end
+			run.memory.early = true
+			turns.take(run)
+			assert.same(expected, early)
+		end
 	end)
 
 	it("says that the machines are not known when it acts without", function()

@@ -139,7 +139,7 @@ describe("a plan is explained", function()
 		{ "claim", founding { rebootstrap = true, previous_cluster = { evidence = "x" } }, "rebootstrap claim" },
 		{ "remove", with_dead_member(), "approval remove", judge = { needs_approval = true } },
 		{ "remove", build.with(with_dead_member(), { approvals = {} }), "approval wait", judge = { needs_approval = true } },
-		{ "claim", founding { found = "refused" }, "marker-first reserve", judge = { clock = function() return founding().clock end } },
+		{ "claim", founding { found = "refused" }, "marker-first reserve", judge = { overrides = { ["incomplete-list"] = true } } },
 		{ "standby", unlisted(), "" },
 	} do
 		it(("by the amendments that applied (%s), which are not credited to the policy"):format(case[3]), function()

@@ -32,10 +32,11 @@ local function assess(f, settings, member)
 		return { why = why, due = f.now, unmatched = {} }
 	end
 	if not since and not unmatched[1] then return nil end
+	local grace = grace_period(settings, how)
 	return {
 		why = (how == "terminated" and "%s is unreachable and its instance is terminated"
 			or "%s is unreachable and its instance is no longer listed by the provider"):format(plan.who(member)),
-		due = (since or 0) + grace_period(settings, how), -- without `since`, only the unmatched instances are reported
+		due = grace == 0 and f.now or (since or 0) + grace, -- without `since`, only the unmatched instances are reported
 		unmatched = unmatched,
 	}
 end

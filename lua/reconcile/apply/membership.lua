@@ -25,7 +25,9 @@ local DONE = {
 	promote = "promoted learner %s in cluster %s", update = "updated the peer URL of member %s in cluster %s",
 	leave = "removed local member %s from cluster %s", retire = "removed outgoing local member %s from cluster %s",
 }
-local OWN_SLOT_PAUSE = 2 -- seconds: a slot that is added again within one second gets the same id
+-- Seconds to wait after this node has left, or has removed its member that never started, as in a crash loop. Two
+-- additions within a second get the same ID, and etcd rejects the second.
+local REJOIN_DELAY = 2
 
 -- Where to ask for a change -> client URLs, the probe of the member that leaves | nil
 -- That one is asked last, since its etcd ends when it is no member any more.
@@ -116,7 +118,8 @@ function membership.change(run, turn)
 	steps.event(run, "change", plan)
 	if plan.action == "add" and member then claim(run, f, member) end
 	if plan.action == "add" then drill.share(run, f) end -- a registrar may run before etcd starts
-	if plan.own then task.sleep(OWN_SLOT_PAUSE) end
+	local rejoins_at_once = plan.action == "remove" and (facts.find(f.cluster.members, plan.member) or {}).started
+	if plan.own and not rejoins_at_once then task.sleep(REJOIN_DELAY) end
 	return true
 end
 

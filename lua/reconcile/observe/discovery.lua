@@ -22,7 +22,8 @@ local machines = {}
 machines.PATIENCE = 10
 
 local LEAST = 2 -- seconds that the provider gets in the look at the deadline, which the last words rest on
-local REUSE = 5 -- seconds for which a list that may trail the truth anyway is used again
+local REUSE = 5 -- seconds for which a list is used again, if it has a lag anyway or the pass is an early one
+machines.REUSE = REUSE
 
 -- Backoff after throttling. Earned retries less than double a discovery's requests, so more than two periods make up
 -- for them.
@@ -124,7 +125,8 @@ local function read(run, known, optional)
 	if last and run.approvals and last.read < run.approvals.granted_at then last = nil end
 	local backs_off, paced = known.backoff and began < known.backoff.ends, is_paced(run, known)
 	local decisive = run.confirms or last and (facts.myself(last) or {}).state == "leaving"
-	local reusable = last and (last.lag > 0 and began - last.read < REUSE or backs_off and paced and not decisive)
+	local recent = last and (run.memory.early or last.lag > 0 and began - last.read < REUSE)
+	local reusable = last and (recent or backs_off and paced and not decisive)
 	if reusable and not machines.unasked(run) then return last end
 	known.skipped = backs_off and not paced
 	if known.skipped then return nil, known.backoff.message, "throttled" end

@@ -158,7 +158,7 @@ end
 
 local function begin_facts(run)
 	local policy, memory = run.policy, run.memory
-	memory.turn = memory.turn + 1
+	if not memory.early then memory.turn = memory.turn + 1 end
 	local paused, pause_unknown = run.state:paused()
 	return {
 		now = math.floor(task.time()), clock = task.now(), probes = {}, clusters = {},

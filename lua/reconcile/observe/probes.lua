@@ -179,10 +179,14 @@ function probes.place(f)
 	end
 end
 
--- (waits) Repeats these probes without following their member lists.
-local function repeat_probes(run, list)
+---(waits) Repeats these probes without following their member lists.
+---@param run Run
+---@param list Probe[]
+---@return Probe[]
+function probes.again(run, list)
 	local options = probing.connection(run, {})
 	options.learn = false
+	if run.memory.login.withheld then options.authorization = nil end
 	for i, probe in ipairs(list) do
 		options.targets[i] = { key = probe.key, name = probe.name, peer_url = probe.peer_url, client_url = probe.client_url }
 	end
@@ -199,7 +203,7 @@ local function without_farewells(run, answers)
 		local before = broke and run.memory.probes and facts.probe_at(run.memory, probe.peer_url)
 		if before and before.verdict ~= "unknown" then ended[#ended + 1], at[probe.key] = probe, i end
 	end
-	for _, probe in ipairs(ended[1] and repeat_probes(run, ended) or {}) do
+	for _, probe in ipairs(ended[1] and probes.again(run, ended) or {}) do
 		if probe.verdict == "refused" then answers[at[probe.key]] = probe end
 	end
 	return answers
@@ -238,7 +242,7 @@ function probes.doubt(run, responses, data)
 	local suspects = behind(data, responses)
 	if not suspects[1] then return end
 	task.sleep(DOUBT)
-	for _, again in ipairs(behind(data, repeat_probes(run, suspects))) do
+	for _, again in ipairs(behind(data, probes.again(run, suspects))) do
 		local probe = tables.find(suspects, "key", again.key)
 		local own = probe.member_id == data.member_id
 		probe.verdict, probe.passed_over = "no-quorum", data.applied

@@ -164,7 +164,7 @@ function boot.work(node)
 		if event then return event, detail end
 		local stepped = not turn.final and step(node, turn)
 		if stepped and turn.action == "aside" then node.removed = true end
-		if not stepped then reconcile.pause(run) end
+		if not stepped then reconcile.pause(run, turn) end
 	end
 end
 

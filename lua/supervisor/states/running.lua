@@ -31,7 +31,7 @@ local function loop(node, sleep)
 		end
 		if turn and misplaced then return "misplaced", turn.plan end
 		if node.state == "start" and turn and supervised.healthy(turn.facts) then return "healthy" end
-		if not turn or not result then sleep() end
+		if not turn or not result then sleep(turn) end
 	end
 end
 
@@ -40,7 +40,7 @@ end
 ---@return string event, Plan? detail
 function running.until_healthy(node)
 	node.services.run = maintenance.begin(node)
-	return loop(node, function() reconcile.pause(node.services.run) end)
+	return loop(node, function(turn) reconcile.pause(node.services.run, turn) end)
 end
 
 ---The worker of "run".

@@ -1,0 +1,145 @@
+-- The pause between two reconcile passes.
+--
+-- Regular passes are `interval` apart. Shortly after progress, a node also polls the addresses that it has probed, and
+-- makes an early pass if a response changes. A poll is no evidence: that pass probes again, and passes the gate.
+--
+-- Invariant: an early pass does not move the next regular one, and has the number and the instance list of the last.
+-- So whatever counts passes or calls to the provider keeps its rate. No member is judged gone by a reused list.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local discovery = require "reconcile.observe.discovery"
+local observers = require "reconcile.observers"
+local private = require "util.private"
+local probes = require "reconcile.observe.probes"
+local tables = require "util.tables"
+local task = require "core.task"
+local tasks = require "util.task"
+
+local pacing = {}
+
+local WINDOW = 10 -- seconds after progress in which a node polls
+local MIN_DELAY = 0.02 -- seconds between two polls
+local BACKOFF = 0.125 -- of the time since progress, between two polls
+local FREE_PASSES = 3 -- after so many early passes, each doubles MIN_DELAY: a peer may be in a crash loop
+local GC_PAUSE = 130 -- percent to which memory grows between collections, in a run that may wait for months
+
+---@class Progress
+---@field at number?  on the monotonic clock
+---@field early_passes integer  since then
+
+local progress_of = private() -- by State, so that a supervisor's restart of etcd is no progress
+local schedule_of = private() -- `due`: the time of the next regular pass, and `after`: the number of the last one
+
+---Notes that a step has succeeded, to which the other nodes or etcd are about to react.
+---@param run Run
+function pacing.progress(run)
+	local progress = progress_of(run.state)
+	progress.at, progress.early_passes = task.now(), 0
+end
+
+---Returns whether a pass has found a member dead or unlisted, which a list from before its probes cannot show.
+---@param f Facts
+---@param turn Turn?
+---@return boolean
+function pacing.needs_new_list(f, turn)
+	return f.partial_list ~= nil or next(f.journal.dead_since) ~= nil
+		or turn ~= nil and (turn.eviction or turn.plan).action == "remove"
+end
+
+---Returns the parts of a response that a node can be waiting for.
+---@param probe Probe
+---@param answer Answer?  to the roll call
+---@return string
+local function digest(probe, answer)
+	local parts = { ("%s %s"):format(probe.verdict, probe.cluster_id) }
+	for _, member in ipairs(probe.members or {}) do
+		table.insert(parts, ("%s %s %s"):format(member.id, member.started, member.learner))
+	end
+	if answer then
+		table.insert(parts, ("%s %s %s"):format(answer.cluster_id, answer.ready, table.concat(answer.counts, ",")))
+	end
+	table.sort(parts)
+	return table.concat(parts, "\n")
+end
+
+---(waits) Returns whether an address responds otherwise than in this pass.
+---@param run Run
+---@param f Facts
+---@return boolean
+local function has_changed(run, f)
+	local targets, before = {}, {}
+	for _, probe in pairs(f.probes) do
+		local heard = probe.answer and not f.cluster and f.roll_call.heard[probe.name] -- which is newer than the probe
+		before[probe.key] = digest(probe, heard and heard.last or probe.answer)
+		if probe.code ~= "timeout" and probe.code ~= "unreachable" then table.insert(targets, probe) end
+	end
+	return tables.any(probes.again(run, targets), function(probe)
+		return digest(probe, probe.answer) ~= before[probe.key]
+	end)
+end
+
+---(waits) Returns whether another pass may get further than this one.
+---@param run Run
+---@param turn Turn
+---@return boolean?
+local function poll(run, turn)
+	local f = turn.facts
+	local own = not run.acts and clusters.probe_at(f, f.me.peer_urls[1])
+	if own and not clusters.proves_quorum(own) then return clusters.proves_quorum(probes.again(run, { own })[1]) end
+	if own and turn.permit and turn.action == "promote" then return true end -- only the leader knows when it is in sync
+	return has_changed(run, f)
+end
+
+---(waits) Polls with a backoff, until that succeeds.
+---@param run Run
+---@param turn Turn
+---@param progress Progress
+---@return true
+local function await_change(run, turn, progress)
+	local least = MIN_DELAY * 2 ^ math.max(0, progress.early_passes - FREE_PASSES)
+	repeat task.sleep(math.max(least, BACKOFF * (task.now() - progress.at))) until poll(run, turn)
+	return true
+end
+
+---Returns until when a pass can be repeated early, if at all. A policy that waits by itself has its own reasons.
+---@param run Run
+---@param turn Turn?
+---@param progress Progress
+---@return number?
+local function early_until(run, turn, progress)
+	if not progress.at or not turn or turn.final or run.acts and not turn.plan.row then return nil end
+	local f = turn.facts
+	if not f.inventory or pacing.needs_new_list(f, turn) then return nil end
+	return math.min(progress.at + WINDOW, f.inventory.read + discovery.REUSE)
+end
+
+---(waits) Sleeps until that time, or until `approve` has returned.
+local function sleep_until(run, time)
+	local seconds = math.max(0, time - task.now())
+	if run.approvals then run.approvals:sleep(seconds) else task.sleep(seconds) end
+end
+
+---(waits) Saves the state, and waits for the next pass. The jitter keeps the nodes from acting in step.
+---@param run Run
+---@param turn Turn?  of the pass that has just ended; without it, the next pass is a regular one
+function pacing.pause(run, turn)
+	local began, memory, schedule, progress = task.now(), run.memory, schedule_of(run), progress_of(run.state)
+	run.state:save()
+	-- A new setting takes effect only after a collection, which the initial one may put off for tens of megabytes.
+	if collectgarbage("setpause", GC_PAUSE) ~= GC_PAUSE then collectgarbage() end
+	if not progress.at and not run.launch then pacing.progress(run) end -- the command has just started
+	if schedule.after ~= memory.turn then
+		schedule.after, schedule.due = memory.turn, task.now() + run.policy.interval * (0.5 + math.random())
+	end
+	local due = math.min(schedule.due, run.deadline)
+	local seconds = math.min(due, early_until(run, turn, progress) or began) - task.now()
+	if seconds > 0 and tasks.within(seconds, await_change, run, turn, progress) then
+		progress.early_passes, memory.early = progress.early_passes + 1, true
+	else
+		schedule.after = nil
+		sleep_until(run, due)
+	end
+	observers.notify(run.observers, "acted", "wait", began)
+end
+
+return pacing
