@@ -164,6 +164,14 @@ function acts.grow(trial)
 	return true
 end
 
+-- Two further nodes boot at the same instant, with the default interval.
+function acts.scale_out(trial)
+	local added = {}
+	for i = 1, 2 do added[i] = trial:add(#trial.slots + 1, { off = math.huge }) end
+	for _, node in ipairs(added) do node.options.policy.interval, node.off_until = false, 0 end
+	return acts.grow(trial)
+end
+
 function conditions.begun(trial, act)
 	return function() return trial.world:has_log(trial.slots[act.of or act.slot].name) end
 end

@@ -66,6 +66,7 @@ end
 function scenario.start(trial, extra)
 	local policy, setup = trial.world.policy, trial.setup
 	policy.keep, policy.finish, policy.interval, policy.timeout = KEEP, tostring(not setup.no_finish), "0.3", "45"
+	if trial.seed % 5 == 0 then policy.interval = false end -- the default, with which early passes matter most
 	policy.decide = settings.BREAK and ('require "careless"(%q)'):format(settings.BREAK) or DECIDE
 	if setup.marker then
 		policy.found, policy.marker = '"refused"', ("file { path = %q }"):format(trial.world.root .. "/marker.json")
@@ -75,13 +76,16 @@ function scenario.start(trial, extra)
 end
 
 ---@param trial MembershipTrial
-function scenario.generate(trial, step)
+---@param more fun(trial: MembershipTrial, step: ChaosStep)?  plays further steps before the last one
+function scenario.generate(trial, step, more)
 	for _, planned in ipairs(trial.setup.steps) do
 		for i, acts in ipairs(planned.sequences) do
 			for _, act in ipairs(acts) do trial:log("planned in sequence %d: %s", i, generator.describe(act)) end
 		end
 		step(planned.name, function() trial:play_all(planned.sequences) end)
 	end
+	if more then more(trial, step) end
+	step("simultaneous joins", function() trial:play_all { { { kind = "scale_out", slot = 1, after = 0 } } } end)
 end
 
 ---@param inject fun()

@@ -38,8 +38,7 @@ function scenario.start(trial)
 end
 
 function scenario.generate(trial, step)
-	membership.generate(trial, step)
-	operations.reach(trial, step)
+	membership.generate(trial, step, operations.reach)
 end
 
 function scenario.finish(trial)
