@@ -269,7 +269,7 @@
 ---@field approvals Approval[]?  the results of the policy's `approve`; nil if this run does not call it
 ---@field journal Journal
 ---@field history Step[]       of this run, oldest first
----@field turn integer         of this run, from 1
+---@field turn integer         of this run, from 1; an early pass repeats the last number
 ---@field quick boolean?       no more was asked than a start needs; all is asked before another plan counts
 ---@field electing boolean?     a cluster shows no quorum, and so briefly that it may be electing a leader
 ---@field unfinished_restore UnfinishedRestore?

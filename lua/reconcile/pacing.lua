@@ -21,7 +21,6 @@ local WINDOW = 10 -- seconds after progress in which a node polls
 local MIN_DELAY = 0.02 -- seconds between two polls
 local BACKOFF = 0.125 -- of the time since progress, between two polls
 local FREE_PASSES = 3 -- after so many early passes, each doubles MIN_DELAY: a peer may be in a crash loop
-local GC_PAUSE = 130 -- percent to which memory grows between collections, in a run that may wait for months
 
 ---@class Progress
 ---@field at number?  on the monotonic clock
@@ -119,20 +118,17 @@ local function sleep_until(run, time)
 	if run.approvals then run.approvals:sleep(seconds) else task.sleep(seconds) end
 end
 
----(waits) Saves the state, and waits for the next pass. The jitter keeps the nodes from acting in step.
+---(waits) Waits for the next pass. The jitter keeps the nodes from acting in step.
 ---@param run Run
 ---@param turn Turn?  of the pass that has just ended; without it, the next pass is a regular one
 function pacing.pause(run, turn)
 	local began, memory, schedule, progress = task.now(), run.memory, schedule_of(run), progress_of(run.state)
-	run.state:save()
-	-- A new setting takes effect only after a collection, which the initial one may put off for tens of megabytes.
-	if collectgarbage("setpause", GC_PAUSE) ~= GC_PAUSE then collectgarbage() end
 	if not progress.at and not run.launch then pacing.progress(run) end -- the command has just started
 	if schedule.after ~= memory.turn then
-		schedule.after, schedule.due = memory.turn, task.now() + run.policy.interval * (0.5 + math.random())
+		schedule.after, schedule.due = memory.turn, began + run.policy.interval * (0.5 + math.random())
 	end
 	local due = math.min(schedule.due, run.deadline)
-	local seconds = math.min(due, early_until(run, turn, progress) or began) - task.now()
+	local seconds = math.min(due, early_until(run, turn, progress) or began) - began
 	if seconds > 0 and tasks.within(seconds, await_change, run, turn, progress) then
 		progress.early_passes, memory.early = progress.early_passes + 1, true
 	else

@@ -37,6 +37,8 @@ local turns = {}
 
 local state_of = private()
 
+local GC_PAUSE = 130 -- percent to which memory grows between collections, in a run that may wait for months
+
 -- What is to be done about these facts: `judge.propose` proposes, the gate has the last word.  Nothing is asked and
 -- nothing changed, and no run is needed: recorded facts are judged like those of a look.
 ---@param judge Judge
@@ -177,10 +179,13 @@ function turns.step(run, turn)
 	return true
 end
 
----(waits) Waits for the next pass; see pacing.lua.
+---(waits) Saves the state, and waits for the next pass; see pacing.lua.
 ---@param run Run
 ---@param turn Turn?  of the pass that has just ended; without it, the pause is never cut short
 function turns.pause(run, turn)
+	run.state:save()
+	-- A new setting takes effect only after a collection, which the initial one may put off for tens of megabytes.
+	if collectgarbage("setpause", GC_PAUSE) ~= GC_PAUSE then collectgarbage() end
 	pacing.pause(run, turn)
 end
 

@@ -42,7 +42,7 @@ local function play(responses, o)
 	clock, polls, respond = 0, {}, responses
 	math.randomseed(o.seed or 1)
 	local run = build.with({ acts = true, policy = { interval = o.interval or 2 }, deadline = 60, memory = { turn = 0 },
-		state = { save = function() end } }, o.run)
+		state = {} }, o.run)
 	if o.stepped then pacing.progress(run) end
 	local regular, early = {}, {}
 	while clock < run.deadline do
