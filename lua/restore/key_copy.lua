@@ -96,15 +96,46 @@ local function look_up(self, entry)
 	return response or code == "size" and {} or nil, message, code
 end
 
+-- Returns true if etcd confirms that it has no key from the batch's lowest to its highest. After any failure, such as a
+-- user's lack of permission for the range, the single lookups decide.
+---@param batch LiveKey[]
+---@return boolean
+local function is_range_empty(self, batch)
+	local low, high = batch[1].key, batch[1].key
+	for _, entry in ipairs(batch) do
+		if entry.key < low then low = entry.key elseif entry.key > high then high = entry.key end
+	end
+	local range = { key = base64(low), range_end = base64(high .. "\0"), count_only = true }
+	local response = gateway.call(self.via, "/kv/range", range)
+	return response ~= nil and tonumber(response.count or 0) == 0
+end
+
+-- Returns the RangeResponses by position in the batch, or an empty list if one count shows that no key exists.
+-- To count, etcd visits every key in the range, whatever the limit. So a count is sent only after a streak of batches
+-- in which no key existed, and each one that does not help doubles the required streak.
+---@param batch LiveKey[]
+---@return table[]?, string?, string?
+local function look_up_all(self, batch)
+	if self.streak >= self.required_streak then
+		local empty = is_range_empty(self, batch)
+		self.required_streak = empty and 1 or 2 * self.required_streak
+		if empty then return {} end
+		self.streak = 0
+	end
+	self.streak = self.streak + 1
+	return tasks.map(batch, function(entry) return look_up(self, entry) end, IN_FLIGHT)
+end
+
 -- Returns the keys that can be created, and counts the others.
 ---@return LiveKey[]?, string?, string?
 local function find_missing(self, batch)
 	local missing = {}
-	local responses, message, code = tasks.map(batch, function(entry) return look_up(self, entry) end, IN_FLIGHT)
+	local responses, message, code = look_up_all(self, batch)
 	if not responses then return nil, message, code end
 	for i, entry in ipairs(batch) do
-		local exists = tonumber(responses[i].count or 0) > 0
-		if responses[i].kvs and self.options.existing_object then
+		local exists = responses[i] and tonumber(responses[i].count or 0) > 0
+		if exists then self.streak = 0 end
+		if exists and responses[i].kvs and self.options.existing_object then
 			self.options.existing_object(entry, crypto.unbase64(responses[i].kvs[1].value or "") or "")
 		end
 		local alive = true ---@type boolean?
@@ -200,13 +231,13 @@ end
 ---(waits) Creates those of the keys that do not exist, and whose lease still does. A key that is created by a request
 ---whose response is lost counts as existing.
 ---@param via Via
----@param next_key fun(): LiveKey|false|nil, string?  returns each key once
+---@param next_key fun(): LiveKey|false|nil, string?  returns each key once; key order is the fastest
 ---@param options KeyCopyOptions
 ---@return KeyCounts?, string?, KeyCopyFailure?, KeyCounts? before_failure
 function key_copy.run(via, next_key, options)
 	local self = {
 		via = tables.copy(via), options = options, counts = { created = 0, existing = 0, expired = 0, too_large = 0 },
-		leases = {}, cached = 0, allowance = 0,
+		leases = {}, cached = 0, allowance = 0, streak = 0, required_streak = 1,
 	}
 	local ok, message, code = copy_all(self, next_key)
 	if ok then return self.counts end

@@ -52,11 +52,25 @@ describe("copying keys beside other copies", function()
 end)
 
 describe("copying keys while requests overtake each other, responses are lost and a client writes", function()
-	local random, DOWN = math.random, "http://127.0.0.2:2379"
+	local random, DOWN, BATCH = math.random, "http://127.0.0.2:2379", 128
+
+	local function count_range(etcd, body)
+		local from, to, count = crypto.unbase64(body.key), crypto.unbase64(body.range_end), 0
+		for encoded in pairs(etcd.keys) do
+			local key = crypto.unbase64(encoded)
+			if from <= key and key < to then count = count + 1 end
+		end
+		return { count = count > 0 and tostring(count) or nil }
+	end
 
 	-- Applies a range request or a transaction to a model of etcd, whose `keys` are in base64.
 	local function apply(etcd, body)
-		if body.key then return { count = etcd.keys[body.key] and "1" } end
+		if body.range_end then return count_range(etcd, body) end
+		if body.key then
+			local value = etcd.keys[body.key]
+			etcd.looked_up[body.key] = true
+			return { count = value and "1", kvs = value and not body.count_only and { { value = value } } or nil }
+		end
 		for _, compare in ipairs(body.compare or {}) do
 			if random(10) == 1 and not etcd.keys[compare.key] then
 				etcd.keys[compare.key], etcd.expected[compare.key] = "client", "client"
@@ -78,29 +92,94 @@ describe("copying keys while requests overtake each other, responses are lost an
 				etcd.overlapped = etcd.overlapped or etcd.in_flight > 1
 				for _ = 1, random(3) do task.sleep(0) end
 				etcd.in_flight = etcd.in_flight - writes
+				if body.range_end then etcd.ranges = etcd.ranges + 1 end
+				if body.range_end and etcd.denies_ranges then return nil, "permission denied", "auth" end
 				local response = endpoint ~= DOWN and apply(etcd, body)
-				if not response or random(20) == 1 then return nil, "timed out", "timeout" end
+				if not response or not etcd.reliable and random(20) == 1 then return nil, "timed out", "timeout" end
 				return response
 			end },
 		})
 	end
 
-	for seed = 1, 10 do
+	local function name(i) return ("/registry/%05d"):format(i) end
+
+	-- Returns a model of etcd, the saved keys in order, and the sets of those that are missing and that exist.
+	local function scenario(total, exists)
+		local etcd = { keys = {}, expected = {}, looked_up = {}, ranges = 0, keys_per_revision = 0, in_flight = 0 }
+		local saved, sets = {}, { missing = {}, existing = {} }
+		for i = 1, total do
+			saved[i] = { key = name(i), value = "v" .. i }
+			local key = crypto.base64(name(i))
+			etcd.keys[key] = exists(i) and crypto.base64 "newer" or nil
+			etcd.expected[key] = etcd.keys[key] or crypto.base64(saved[i].value)
+			if etcd.keys[key] then sets.existing[name(i)] = "newer" else sets.missing[name(i)] = true end
+		end
+		return etcd, saved, sets
+	end
+
+	-- Returns the counts, and the sets of keys that the callbacks received.
+	local function copy(etcd, saved, options)
+		local sets, i = { missing = {}, existing = {} }, 0
+		options.own_prefix, options.timeout = "/own/", 600
+		function options.existing_object(entry, current) sets.existing[entry.key] = current end
+		function options.missing(keys)
+			for _, entry in ipairs(keys) do sets.missing[entry.key] = true end
+		end
+		return assert(copier_for(etcd).run({ endpoints = { DOWN, URL } }, function()
+			i = i + 1
+			return saved[i] or false
+		end, options)), sets
+	end
+
+	local function shuffle(list)
+		for i = #list, 2, -1 do
+			local j = random(i)
+			list[i], list[j] = list[j], list[i]
+		end
+	end
+
+	local function size(set)
+		local count = 0
+		for _ in pairs(set) do count = count + 1 end
+		return count
+	end
+
+	for seed = 1, 30 do
 		it(("creates each missing key in a revision of its own, and changes no other (seed %d)"):format(seed), function()
 			math.randomseed(seed)
-			local etcd, saved, total = { keys = {}, expected = {}, keys_per_revision = 0, in_flight = 0 }, {}, random(20, 300)
-			for i = 1, total do
-				saved[i] = { key = "/k" .. i, value = "v" .. i }
-				local key = crypto.base64(saved[i].key)
-				etcd.keys[key] = random(4) == 1 and "newer" or nil
-				etcd.expected[key] = etcd.keys[key] or crypto.base64(saved[i].value)
-			end
-			local counts = assert(copier_for(etcd).run({ endpoints = { DOWN, URL } },
-				function() return table.remove(saved) or false end, { own_prefix = "/own/", timeout = 600 }))
+			local many_exist, batch_edge = seed % 3 == 0, 2 * BATCH + seed % 2
+			local total = random(many_exist and 20 or 3 * BATCH, 5 * BATCH)
+			local etcd, saved, sets = scenario(total, function(i) return i == batch_edge or many_exist and random(4) == 1 end)
+			etcd.denies_ranges = seed % 7 == 0
+			if seed % 4 == 0 then shuffle(saved) end
+			if seed % 4 == 1 then table.sort(saved, function(a, b) return a.key > b.key end) end
+			assert.same({ { created = size(sets.missing), existing = size(sets.existing), expired = 0, too_large = 0 }, sets },
+				{ copy(etcd, saved, { dry_run = true }) })
+			local counts, reported = copy(etcd, saved, {})
+			assert.same(sets, reported)
 			assert.same(etcd.expected, etcd.keys)
 			assert.equal(total, counts.created + counts.existing)
 			assert.equal(1, etcd.keys_per_revision)
 			assert.is_true(etcd.overlapped)
+		end)
+	end
+
+	for _, case in ipairs {
+		{ "all keys are missing", ranges = 15, lookups = 1 },
+		{ "one key exists", ranges = 13, lookups = 4, exists = function(i) return i == 5 * BATCH end },
+		{ "few keys are missing", ranges = 0, lookups = 16, exists = function(i) return i % 50 ~= 0 end },
+		{ "other keys lie between the missing ones", ranges = 4, lookups = 16, others = true },
+		{ "earlier batches lie in the range", ranges = 4, lookups = 16, shuffled = true },
+		{ "the user may not read ranges", ranges = 4, lookups = 16, denied = true },
+	} do
+		it(("counts %d and looks up %d of 16 batches if %s"):format(case.ranges, case.lookups, case[1]), function()
+			math.randomseed(1)
+			local etcd, saved = scenario(16 * BATCH, case.exists or function() return false end)
+			etcd.reliable, etcd.denies_ranges = true, case.denied
+			if case.shuffled then shuffle(saved) end
+			for i = 1, case.others and #saved or 0 do etcd.keys[crypto.base64(name(i) .. "x")] = "other" end
+			copy(etcd, saved, {})
+			assert.same({ case.ranges, case.lookups * BATCH }, { etcd.ranges, size(etcd.looked_up) })
 		end)
 	end
 end)
