@@ -382,6 +382,7 @@
 ---@field permit Permit?       what the gate allowed; nil: it refused
 ---@field refusal Refusal?
 ---@field eviction Plan?       the removal that `approve` must grant; until it has, `plan` is a wait
+---@field proposed Plan?       by the policy, unless it failed
 ---@field amendments AppliedAmendment[]?  in order; nil if the plan is as the policy proposed it
 ---@field final boolean        the plan is permitted, and a run ends in it
 

@@ -204,7 +204,7 @@ function amendments.apply(judge, f, proposal)
 	for _, amendment in ipairs(amendments.LIST) do
 		turn = amendment.after_gate and note(amendment, amendment.after_gate(turn, judge)) or turn
 	end
-	turn.amendments = applied[1] and applied
+	turn.proposed, turn.amendments = proposal.plan, applied[1] and applied
 	return turn
 end
 

@@ -19,7 +19,6 @@
 ---@class Decision
 ---@field facts Facts
 ---@field rows RuleResult[]  the decision rules that were evaluated
----@field proposed Plan?  by the policy, before any amendment
 ---@field overrides table<string, boolean>
 ---@field turn Turn?  nil if the policy failed
 ---@field error string?

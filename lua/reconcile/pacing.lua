@@ -4,8 +4,9 @@
 -- makes an early pass if a response changes. A poll is no evidence: that pass probes again, and passes the gate.
 --
 -- Invariant: an early pass does not move the next regular one, and has the number and the instance list of the last.
--- So whatever counts passes or calls to the provider keeps its rate. No member is judged gone by a reused list.
+-- It adds and removes no member. If it would, a regular pass replaces it.
 -- SPDX-License-Identifier: MIT
+local actions = require "reconcile.apply.actions"
 local clusters = require "facts.clusters"
 local discovery = require "reconcile.observe.discovery"
 local observers = require "reconcile.observers"
@@ -36,13 +37,16 @@ function pacing.progress(run)
 	progress.at, progress.early_passes = task.now(), 0
 end
 
----Returns whether a pass has found a member dead or unlisted, which a list from before its probes cannot show.
+---Returns whether a pass concerns a place in the cluster. Such a decision needs a current instance list, and the jitter
+---that keeps two nodes from making it together.
+---@param run Run
 ---@param f Facts
 ---@param turn Turn?
----@return boolean
-function pacing.needs_new_list(f, turn)
-	return f.partial_list ~= nil or next(f.journal.dead_since) ~= nil
-		or turn ~= nil and (turn.eviction or turn.plan).action == "remove"
+---@return boolean?
+local function concerns_membership(run, f, turn)
+	local action = turn and (turn.eviction or turn.plan).action
+	local joins = run.acts and f.cluster and action ~= "start"
+	return joins or next(f.journal.dead_since) ~= nil or action and actions[action].changes and action ~= "promote"
 end
 
 ---Returns the parts of a response that a node can be waiting for.
@@ -68,7 +72,7 @@ end
 local function has_changed(run, f)
 	local targets, before = {}, {}
 	for _, probe in pairs(f.probes) do
-		local heard = probe.answer and not f.cluster and f.roll_call.heard[probe.name] -- which is newer than the probe
+		local heard = probe.answer and f.roll_call.heard[probe.name] -- which is newer than the probe
 		before[probe.key] = digest(probe, heard and heard.last or probe.answer)
 		if probe.code ~= "timeout" and probe.code ~= "unreachable" then table.insert(targets, probe) end
 	end
@@ -77,16 +81,15 @@ local function has_changed(run, f)
 	end)
 end
 
----(waits) Returns whether another pass may get further than this one.
+---(waits) Returns whether another pass may get further. A booting node waits for its peers, and any other for its etcd.
 ---@param run Run
----@param turn Turn
+---@param f Facts
 ---@return boolean?
-local function poll(run, turn)
-	local f = turn.facts
-	local own = not run.acts and clusters.probe_at(f, f.me.peer_urls[1])
-	if own and not clusters.proves_quorum(own) then return clusters.proves_quorum(probes.again(run, { own })[1]) end
-	if own and turn.permit and turn.action == "promote" then return true end -- only the leader knows when it is in sync
-	return has_changed(run, f)
+local function poll(run, f)
+	if run.acts then return has_changed(run, f) end
+	local own = clusters.probe_at(f, f.me.peer_urls[1])
+	if own and own.verdict == "learner" then return true end -- only a promotion shows whether it has caught up
+	return own and not clusters.proves_quorum(own) and clusters.proves_quorum(probes.again(run, { own })[1])
 end
 
 ---(waits) Polls with a backoff, until that succeeds.
@@ -96,7 +99,7 @@ end
 ---@return true
 local function await_change(run, turn, progress)
 	local least = MIN_DELAY * 2 ^ math.max(0, progress.early_passes - FREE_PASSES)
-	repeat task.sleep(math.max(least, BACKOFF * (task.now() - progress.at))) until poll(run, turn)
+	repeat task.sleep(math.max(least, BACKOFF * (task.now() - progress.at))) until poll(run, turn.facts)
 	return true
 end
 
@@ -108,7 +111,7 @@ end
 local function early_until(run, turn, progress)
 	if not progress.at or not turn or turn.final or run.acts and not turn.plan.row then return nil end
 	local f = turn.facts
-	if not f.inventory or pacing.needs_new_list(f, turn) then return nil end
+	if not f.inventory or concerns_membership(run, f, turn) then return nil end
 	return math.min(progress.at + WINDOW, f.inventory.read + discovery.REUSE)
 end
 
@@ -118,7 +121,7 @@ local function sleep_until(run, time)
 	if run.approvals then run.approvals:sleep(seconds) else task.sleep(seconds) end
 end
 
----(waits) Waits for the next pass. The jitter keeps the nodes from acting in step.
+---(waits) Waits for the next pass. Regular passes have jitter, so that the nodes do not act in step.
 ---@param run Run
 ---@param turn Turn?  of the pass that has just ended; without it, the next pass is a regular one
 function pacing.pause(run, turn)
@@ -136,6 +139,20 @@ function pacing.pause(run, turn)
 		sleep_until(run, due)
 	end
 	observers.notify(run.observers, "acted", "wait", began)
+end
+
+---(waits) Returns whether a regular pass must replace this early one. It returns true only once that pass is due, except
+---on the only node that waits to join, such as the successor of a leader.
+---@param run Run
+---@param f Facts
+---@param turn Turn?
+---@return boolean
+function pacing.discard(run, f, turn)
+	if not concerns_membership(run, f, turn) then return false end
+	local joins_alone = run.acts and f.cluster and f.data_dir.state == "empty" -- nodes with hidden data are not seen
+	for _, probe in pairs(f.probes) do joins_alone = joins_alone and probe.verdict ~= "waiting" end
+	if not joins_alone then pacing.pause(run) end
+	return true
 end
 
 return pacing

@@ -48,8 +48,8 @@ function turns.judge(judge, f)
 	observers.notify(judge.observers, "deciding", f)
 	local rows, plan, failure = rules.collect(judge.propose, f)
 	local turn = amendments.apply(judge, f, { plan = plan, error = failure, rows = rows })
-	observers.notify(judge.observers, "decided", { facts = f, rows = rows, proposed = plan,
-		overrides = judge.overrides or {}, turn = turn, error = not turn and failure or nil })
+	observers.notify(judge.observers, "decided", { facts = f, rows = rows, overrides = judge.overrides or {},
+		turn = turn, error = not turn and failure or nil })
 	if not turn then return nil, failure, "usage" end
 	return turn
 end
@@ -75,7 +75,7 @@ function turns.take(run)
 	if run.acts then confirm(run, f) end
 	if approvals then approvals:observe(f, began, task.now()) end
 	local turn, why, code = turns.judge(run, f)
-	if early and pacing.needs_new_list(f, turn) then return turns.take(run) end
+	if early and pacing.discard(run, f, turn) then return turns.take(run) end
 	if approvals and not f.quick then approvals:update(f, turn) end
 	local enough = not f.quick or turn and turn.permit and turn.plan.action == "start"
 	if enough then return turn, why, code end

@@ -164,8 +164,8 @@ function explain.lines(decision)
 		lines[i] = ("row %s: %s: %s"):format(label, row[3], result.action and ("yes: %s"):format(result.action) or "no")
 		decided = result.action or decided
 	end
-	if decision.proposed and decision.proposed.action ~= decided then
-		table.insert(lines, ("the policy's decide function chose its own action: %s"):format(decision.proposed.action))
+	if turn and turn.proposed and turn.proposed.action ~= decided then
+		table.insert(lines, ("the policy's decide function chose its own action: %s"):format(turn.proposed.action))
 	end
 	for _, applied in ipairs(turn and turn.amendments or {}) do
 		table.insert(lines, ("amendment %s: %s: %s"):format(applied.amendment.name, applied.amendment.condition,

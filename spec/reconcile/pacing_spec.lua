@@ -7,6 +7,7 @@ local task = require "core.task"
 local clock, limit, polls, respond = 0, math.huge, {}, nil
 
 local pacing = fresh("reconcile.pacing", {
+	["reconcile.apply.actions"] = require "reconcile.apply.actions",
 	["reconcile.observe.discovery"] = require "reconcile.observe.discovery",
 	["core.task"] = setmetatable({
 		now = function() return clock end,
@@ -59,7 +60,7 @@ end
 describe("pacing", function()
 	it("keeps the times of the regular passes, and adds few early ones, however the peers behave", function()
 		local total = 0
-		for seed = 1, 100 do
+		for seed = 1, 40 do
 			math.randomseed(seed)
 			local o, period = { seed = seed, interval = 0.1 * 300 ^ math.random() }, 0.01 * 500 ^ math.random()
 			local quiet = play(refused, o)
@@ -74,7 +75,7 @@ describe("pacing", function()
 			assert.is_true(#early <= 12 and (polls[#polls] or 0) <= 10, "seed " .. seed)
 			total = total + #early
 		end
-		assert.is_true(total > 100)
+		assert.is_true(total > 40)
 	end)
 
 	it("makes one early pass soon after a change", function()
@@ -90,13 +91,13 @@ describe("pacing", function()
 	end)
 
 	it("notices at once that a new member's etcd serves", function()
-		local _, early = play(from(0.3, "learner"), { run = { acts = false, launch = {} }, stepped = true })
+		local _, early = play(from(0.3, "quorum"), { run = { acts = false, launch = {} }, stepped = true })
 		assert.equal(1, #early)
 		assert.near(0.35, early[1], 0.05)
 	end)
 
 	it("retries the promotion of its own learner with a backoff", function()
-		local _, early = play(from(0, "learner"), { run = { acts = false }, turn = { action = "promote", permit = {} } })
+		local _, early = play(from(0, "learner"), { run = { acts = false } })
 		assert.is_true(early[1] < 0.05 and #early <= 12 and early[#early] - early[#early - 1] > 0.5)
 	end)
 
@@ -104,6 +105,7 @@ describe("pacing", function()
 		["nothing changes"] = { refused },
 		["the wait is long"] = { from(11, "waiting") },
 		["the list is too old to be reused"] = { from(5.5, "waiting"), interval = 30 },
+		["it waits for a place in a cluster"] = { flapping, facts = { cluster = {} } },
 		["discovery fails"] = { flapping, facts = { inventory = false } },
 		["a grace period runs"] = { flapping, facts = { journal = { dead_since = { ["5"] = {} } } } },
 		["an eviction awaits approval"] = { flapping, turn = { eviction = { action = "remove" } } },

@@ -602,18 +602,24 @@ describe("turns.settle", function()
 		assert.same({ "info: wait: b is silent" }, said)
 	end)
 
-	it("repeats an early pass with a new list before it removes a member", function()
-		for plan, expected in pairs { [REMOVE] = { true, false }, [WAIT] = { true } } do
-			local run, early = settling { plan }, {}
+	for _, case in ipairs {
+		{ "start", "early" }, { "remove", "early, regular" }, { "add", "early, regular" }, { "wait", "early, regular" },
+		{ "add", "early, sleep, regular", rival = true }, { "remove", "early, sleep, regular", rival = true },
+		{ "promote", "early", beside_etcd = true }, { "leave", "early, sleep, regular", beside_etcd = true },
+	} do
+		it(("needs these passes to %s beside a cluster: %s"):format(case[1], case[2]), function()
+			local run = settling { { action = case[1], reason = "r" } }
 			says.look = function()
-				table.insert(early, run.memory.early == true)
-				return joining()
+				did[#did] = run.memory.early and "early" or "regular"
+				local f = joining()
+				f.probes.e = case.rival and build.probe("e", "waiting")
+				return f
 			end
-			run.memory.early = true
+			run.acts, run.memory.early = not case.beside_etcd, true
 			turns.take(run)
-			assert.same(expected, early)
-		end
-	end)
+			assert.equal(case[2], (table.concat(did, ", "):gsub(" [%d.]+", "")))
+		end)
+	end
 
 	it("says that the machines are not known when it acts without", function()
 		says.look = function()

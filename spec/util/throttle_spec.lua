@@ -60,7 +60,7 @@ describe("throttled discovery", function()
 			for _ = 0, 20 * seconds do sleep(0) end -- so that requests and shorter sleeps end first
 			clock = math.max(clock, due)
 		end
-		run = { state = { recall = function() end }, deadline = 60, policy = { interval = 2, keep = { interval = 10 } } }
+		run = { memory = {}, state = { recall = function() end }, deadline = 60, policy = { interval = 2, keep = { interval = 10 } } }
 	end)
 	after_each(function()
 		task.now, task.sleep = now, sleep

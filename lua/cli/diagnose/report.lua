@@ -178,7 +178,8 @@ local function tell_disk(say, d)
 end
 
 local function tell_plan(lines, d)
-	local is_built_in = d.turn.plan.row or d.turn.amendments or d.facts.policy_error
+	local proposed = not d.turn.amendments and d.turn.plan or d.turn.proposed or {}
+	local is_built_in = proposed.row or proposed.action ~= d.turn.plan.action or d.facts.policy_error
 	local custom = is_built_in and "" or " (chosen by the policy's decide function)"
 	table.insert(lines, ("what `etcd-bootstrap run` would do now%s:"):format(custom))
 	for _, text in ipairs(report.telling(d.turn)) do table.insert(lines, "  " .. text) end

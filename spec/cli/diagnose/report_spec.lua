@@ -48,6 +48,10 @@ what to do:
 		local own = found()
 		own.turn.plan.row, own.facts.me = nil, { name = "a", peer_urls = {}, client_urls = {} }
 		says(own, "node     a, etcd of unknown version\n", "(chosen by the policy's decide function)")
+		own.turn.amendments, own.turn.proposed = { {} }, own.turn.plan
+		says(own, "(chosen by the policy's decide function)")
+		own.turn.proposed = nil
+		assert.not_matches("chosen by", diagnosis.text(own))
 		says(found({ log = { index = 5, term = 2, committed = "4" } }, { marker_configured = true, paused = true,
 			marker = { cluster_id = "255", confirmed = true, founder = "b" }, data_dir = { state = "member", member_id = "10", cluster_id = "255" } }),
 			"data     /d: member a of cluster ff", "last index 5, term 2, commit index 4",

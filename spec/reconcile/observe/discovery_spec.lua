@@ -14,7 +14,7 @@ describe("machines", function()
 
 	before_each(function()
 		asked, lag = {}, 15
-		run = { state = { recall = function() end }, deadline = task.now() + 60, policy = { discover = function(ask)
+		run = { memory = {}, state = { recall = function() end }, deadline = task.now() + 60, policy = { discover = function(ask)
 			local names = {}
 			for i, member in ipairs(ask.missing) do names[i] = member.name end
 			asked[#asked + 1] = table.concat(names, " ")
@@ -75,7 +75,7 @@ describe("a provider's machines", function()
 			table.insert(asked, ask)
 			return answer()
 		end }, POLICY)
-		run = { policy = policy, deadline = 130, state = { recall = function() end } }
+		run = { memory = {}, policy = policy, deadline = 130, state = { recall = function() end } }
 	end)
 	after_each(function()
 		real.stop(run)
