@@ -605,6 +605,7 @@ describe("turns.settle", function()
 	for _, case in ipairs {
 		{ "start", "early" }, { "remove", "early, regular" }, { "add", "early, regular" }, { "wait", "early, regular" },
 		{ "add", "early, sleep, regular", rival = true }, { "remove", "early, sleep, regular", rival = true },
+		{ "add", "early, sleep, regular", found = "refused" },
 		{ "promote", "early", beside_etcd = true }, { "leave", "early, sleep, regular", beside_etcd = true },
 	} do
 		it(("needs these passes to %s beside a cluster: %s"):format(case[1], case[2]), function()
@@ -612,12 +613,13 @@ describe("turns.settle", function()
 			says.look = function()
 				did[#did] = run.memory.early and "early" or "regular"
 				local f = joining()
-				f.probes.e = case.rival and build.probe("e", "waiting")
+				f.probes.e, f.found = case.rival and build.probe("e", "waiting"), case.found or f.found
 				return f
 			end
 			run.acts, run.memory.early = not case.beside_etcd, true
 			turns.take(run)
 			assert.equal(case[2], (table.concat(did, ", "):gsub(" [%d.]+", "")))
+			assert.equal(case[2]:find "sleep" and 5 or 4, run.memory.turn, "only a pause advances the number")
 		end)
 	end
 
