@@ -4,7 +4,7 @@
 -- makes an early pass if a response changes. A poll is no evidence: that pass probes again, and passes the gate.
 --
 -- Invariant: an early pass does not move the next regular one, and has the number and the instance list of the last.
--- It adds and removes no member. If it would, a pass with a new list replaces it.
+-- It adds and removes no member. If it would, a pass with the usual discovery replaces it.
 -- SPDX-License-Identifier: MIT
 local actions = require "reconcile.apply.actions"
 local clusters = require "facts.clusters"
@@ -111,7 +111,8 @@ end
 local function early_until(run, turn, progress)
 	if not progress.at or not turn or turn.final or run.acts and not turn.plan.row then return nil end
 	local f = turn.facts
-	if not f.inventory or concerns_membership(run, f, turn) then return nil end
+	local awaits_majority = run.acts and f.cluster and not f.cluster.strong -- as after probes that span an election
+	if not f.inventory or concerns_membership(run, f, turn) and not awaits_majority then return nil end
 	return math.min(progress.at + WINDOW, f.inventory.read + discovery.REUSE)
 end
 
@@ -149,8 +150,8 @@ end
 ---@return boolean
 function pacing.discard(run, f, turn)
 	if not concerns_membership(run, f, turn) then return false end
-	local sees_others = f.found == "rollcall" and f.data_dir.state == "empty" -- or waiting nodes do not respond
-	local joins_alone = run.acts and f.cluster and sees_others
+	local sees_others = f.found == "rollcall" and f.data_dir.state == "empty" -- otherwise, waiting nodes may not respond
+	local joins_alone = run.acts and f.cluster and f.cluster.strong and sees_others
 	for _, probe in pairs(f.probes) do joins_alone = joins_alone and probe.verdict ~= "waiting" end
 	if joins_alone then run.memory.turn = run.memory.turn - 1 else pacing.pause(run) end
 	return true

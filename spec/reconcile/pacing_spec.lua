@@ -84,6 +84,11 @@ describe("pacing", function()
 		assert.near(0.55, early[1], 0.05)
 	end)
 
+	it("polls if only some of the probes came after an election", function()
+		local _, early = play(from(0.1, "quorum"), { facts = { cluster = { strong = false } } })
+		assert.near(0.1, early[1], 0.05)
+	end)
+
 	it("asks again after an inconclusive answer to the roll call, which the probe did not show", function()
 		local _, early = play(function(name) return build.probe(name, "waiting", { answer = build.blank(name) }) end,
 			{ facts = { roll_call = { heard = { b = { last = build.blank("b", { counts = { "a" } }) } } } } })
@@ -105,7 +110,7 @@ describe("pacing", function()
 		["nothing changes"] = { refused },
 		["the wait is long"] = { from(11, "waiting") },
 		["the list is too old to be reused"] = { from(5.5, "waiting"), interval = 30 },
-		["it waits for a place in a cluster"] = { flapping, facts = { cluster = {} } },
+		["it waits for a place in a cluster"] = { flapping, facts = { cluster = { strong = true } } },
 		["discovery fails"] = { flapping, facts = { inventory = false } },
 		["a grace period runs"] = { flapping, facts = { journal = { dead_since = { ["5"] = {} } } } },
 		["an eviction awaits approval"] = { flapping, turn = { eviction = { action = "remove" } } },

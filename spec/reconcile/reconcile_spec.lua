@@ -605,7 +605,7 @@ describe("turns.settle", function()
 	for _, case in ipairs {
 		{ "start", "early" }, { "remove", "early, regular" }, { "add", "early, regular" }, { "wait", "early, regular" },
 		{ "add", "early, sleep, regular", rival = true }, { "remove", "early, sleep, regular", rival = true },
-		{ "add", "early, sleep, regular", found = "refused" },
+		{ "add", "early, sleep, regular", found = "refused" }, { "wait", "early, sleep, regular", minority = true },
 		{ "promote", "early", beside_etcd = true }, { "leave", "early, sleep, regular", beside_etcd = true },
 	} do
 		it(("needs these passes to %s beside a cluster: %s"):format(case[1], case[2]), function()
@@ -614,6 +614,7 @@ describe("turns.settle", function()
 				did[#did] = run.memory.early and "early" or "regular"
 				local f = joining()
 				f.probes.e, f.found = case.rival and build.probe("e", "waiting"), case.found or f.found
+				f.cluster.strong = not case.minority
 				return f
 			end
 			run.acts, run.memory.early = not case.beside_etcd, true
