@@ -4,7 +4,7 @@
 -- makes an early pass if a response changes. A poll is no evidence: that pass probes again, and passes the gate.
 --
 -- Invariant: an early pass does not move the next regular one, and has the number and the instance list of the last.
--- It adds and removes no member. If it would, a pass with the usual discovery replaces it.
+-- It adds and removes no member. If it would, it is discarded.
 -- SPDX-License-Identifier: MIT
 local actions = require "reconcile.apply.actions"
 local clusters = require "facts.clusters"
@@ -142,8 +142,8 @@ function pacing.pause(run, turn)
 	observers.notify(run.observers, "acted", "wait", began)
 end
 
----(waits) Returns whether another pass must replace this early one, and then waits for the next regular pass. The only
----node that waits to join, such as the successor of a leader, repeats its pass at once and under the same number.
+---(waits) Returns whether another pass must replace this early one, and then pauses before that pass. The only node
+---that waits to join, such as the successor of a leader, repeats its pass at once and under the same number.
 ---@param run Run
 ---@param f Facts
 ---@param turn Turn?
@@ -153,7 +153,7 @@ function pacing.discard(run, f, turn)
 	local sees_others = f.found == "rollcall" and f.data_dir.state == "empty" -- otherwise, waiting nodes may not respond
 	local joins_alone = run.acts and f.cluster and f.cluster.strong and sees_others
 	for _, probe in pairs(f.probes) do joins_alone = joins_alone and probe.verdict ~= "waiting" end
-	if joins_alone then run.memory.turn = run.memory.turn - 1 else pacing.pause(run) end
+	if joins_alone then run.memory.turn = run.memory.turn - 1 else pacing.pause(run, turn) end
 	return true
 end
 

@@ -89,6 +89,16 @@ describe("pacing", function()
 		assert.near(0.1, early[1], 0.05)
 	end)
 
+	it("goes on polling after a discarded pass only while it lacks a majority", function()
+		for _, strong in ipairs { false, true } do
+			clock, respond = 0, from(0.1, "quorum")
+			local run = { acts = true, policy = { interval = 2 }, deadline = 60, memory = { turn = 1 }, state = {} }
+			local f = build.with(build.facts("a", "ab"), { cluster = { strong = strong }, probes = { b = build.probe("b", "waiting") } })
+			assert.is_true(pacing.discard(run, f, { facts = f, plan = { action = "remove", row = 14 } }))
+			assert.same({ strong, strong }, { not run.memory.early, clock >= 1 })
+		end
+	end)
+
 	it("asks again after an inconclusive answer to the roll call, which the probe did not show", function()
 		local _, early = play(function(name) return build.probe(name, "waiting", { answer = build.blank(name) }) end,
 			{ facts = { roll_call = { heard = { b = { last = build.blank("b", { counts = { "a" } }) } } } } })
