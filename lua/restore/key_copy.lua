@@ -52,21 +52,28 @@ local REFUSALS = {
 
 ---@alias KeyCopyFailure "timeout"|"quota"|"nospace"|"corrupt"|"auth"|"io"
 
+---(waits) Sends a request once. If it fails without a refusal, the code is "timeout", and another member is next.
+---@return table?, string?, string?
+local function attempt(self, path, body)
+	local endpoints = self.via.endpoints
+	local response, message, code = gateway.call(self.via, path, body, { repeatable = true })
+	if response or code == "auth" then return response, message, code end
+	for text, refusal in pairs(REFUSALS) do
+		if tostring(message):find(text, 1, true) then return nil, message, refusal end -- external text: etcd
+	end
+	if self.via.endpoints == endpoints then -- requests that fail together skip only one member
+		self.via.endpoints = table.move(endpoints, 2, #endpoints, 1, {})
+		table.insert(self.via.endpoints, endpoints[1])
+	end
+	return nil, message, "timeout"
+end
+
 ---(waits) Repeats a request on one member after another, until it succeeds or is refused.
 ---@return table?, string?, string? refusal
 local function call(self, path, body)
 	return backoff.retry(task.now() + self.options.timeout, function(count)
-		local endpoints = self.via.endpoints
-		local response, message, code = gateway.call(self.via, path, body, { repeatable = true })
-		if response or code == "auth" then return nil, response, message, code end
-		for text, refusal in pairs(REFUSALS) do
-			if tostring(message):find(text, 1, true) then return nil, nil, message, refusal end -- external text: etcd
-		end
-		if self.via.endpoints == endpoints then -- requests that fail together skip only one member
-			self.via.endpoints = table.move(endpoints, 2, #endpoints, 1, {})
-			table.insert(self.via.endpoints, endpoints[1])
-		end
-		return backoff.delay(count, RETRY), nil, message, "timeout"
+		local response, message, code = attempt(self, path, body)
+		return code == "timeout" and backoff.delay(count, RETRY) or nil, response, message, code
 	end)
 end
 
@@ -106,7 +113,7 @@ local function is_range_empty(self, batch)
 		if entry.key < low then low = entry.key elseif entry.key > high then high = entry.key end
 	end
 	local range = { key = base64(low), range_end = base64(high .. "\0"), count_only = true }
-	local response = gateway.call(self.via, "/kv/range", range)
+	local response = attempt(self, "/kv/range", range)
 	return response ~= nil and tonumber(response.count or 0) == 0
 end
 

@@ -94,7 +94,9 @@ describe("copying keys while requests overtake each other, responses are lost an
 				etcd.in_flight = etcd.in_flight - writes
 				if body.range_end then etcd.ranges = etcd.ranges + 1 end
 				if body.range_end and etcd.denies_ranges then return nil, "permission denied", "auth" end
-				local response = endpoint ~= DOWN and apply(etcd, body)
+				etcd.lost = etcd.lost or etcd.lost_at_count and body.range_end and endpoint
+				if endpoint == etcd.lost then etcd.unanswered = etcd.unanswered + 1 end
+				local response = endpoint ~= DOWN and endpoint ~= etcd.lost and apply(etcd, body)
 				if not response or not etcd.reliable and random(20) == 1 then return nil, "timed out", "timeout" end
 				return response
 			end },
@@ -125,7 +127,7 @@ describe("copying keys while requests overtake each other, responses are lost an
 		function options.missing(keys)
 			for _, entry in ipairs(keys) do sets.missing[entry.key] = true end
 		end
-		return assert(copier_for(etcd).run({ endpoints = { DOWN, URL } }, function()
+		return assert(copier_for(etcd).run({ endpoints = { DOWN, URL, "http://127.0.0.3:2379" } }, function()
 			i = i + 1
 			return saved[i] or false
 		end, options)), sets
@@ -182,4 +184,13 @@ describe("copying keys while requests overtake each other, responses are lost an
 			assert.same({ case.ranges, case.lookups * BATCH }, { etcd.ranges, size(etcd.looked_up) })
 		end)
 	end
+
+	it("does not wait again for a member that has not responded to a count", function()
+		math.randomseed(1)
+		local etcd, saved = scenario(4 * BATCH, function() return false end)
+		etcd.reliable, etcd.lost_at_count, etcd.unanswered = true, true, 0
+		copy(etcd, saved, {})
+		assert.same(etcd.expected, etcd.keys)
+		assert.equal(1, etcd.unanswered)
+	end)
 end)
