@@ -97,10 +97,13 @@ function Control:template(extra)
 end
 
 ---Uses the playbook of a checkout in which `make deb` has run, and neither a copied package nor an installed binary.
+---An earlier build with a higher version lies beside the package.
 function Control:use_checkout()
-	world.succeed("sh", "-ec", [[mkdir -p "$0/checkout/build"
-		cp -r --parents examples/ansible tools/release Makefile CHANGELOG.md "$0/checkout"
-		ln -s "$1" "$1/../static" "$0/checkout/build"; rm "$0/etcd-bootstrap.deb"]], self.dir, release.dist)
+	world.succeed("sh", "-ec", [[dist=$0/checkout/build/dist architecture=$(dpkg --print-architecture)
+		mkdir -p "$dist"; ln -s "$1/../static" "$dist/.."
+		cp -r --parents examples/ansible "$0/checkout"
+		touch -d yesterday "$dist/etcd-bootstrap_9.0.0_$architecture.deb"
+		mv "$0/etcd-bootstrap.deb" "$dist/etcd-bootstrap_0.1.0_$architecture.deb"]], self.dir, release.dist)
 	self.playbook, self.programs = "checkout/examples/ansible/site.yml", "/nonexistent"
 end
 
@@ -129,6 +132,13 @@ end
 function ansible.assert_unchanged(output)
 	assert.matches("changed=0", output)
 	assert.is_nil(output:match "changed=[1-9]", output:match "[^\n]*\nchanged: [^\n]*")
+end
+
+---Runs the playbook, and expects a refusal before any change.
+function Control:refused(arguments, pattern)
+	local output = self:play(arguments, 2)
+	assert.matches(pattern, output)
+	ansible.assert_unchanged(output)
 end
 
 ---Returns, by host, when its service last stopped being active (`down`) and last became active (`up`).

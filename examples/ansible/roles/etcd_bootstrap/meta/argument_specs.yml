@@ -13,7 +13,7 @@ argument_specs:
         type: str
         description: >-
           The etcd-bootstrap deb on the control machine. By default, it is etcd-bootstrap.deb beside the playbook, or
-          else the one that `make deb` has built in the role's checkout.
+          else the last one that `make deb` has built in the role's checkout.
       etcd_bootstrap_group:
         type: str
         default: etcd

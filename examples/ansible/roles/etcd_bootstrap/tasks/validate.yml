@@ -17,23 +17,23 @@
       {{ (lookup('ansible.builtin.file', role_path ~ '/meta/argument_specs.yml') | from_yaml).argument_specs.run.options }}
   when: inventory_hostname not in etcd_bootstrap_names and etcd_bootstrap_host.address not in etcd_bootstrap_names
 
+# The tree's version cannot name the built package, because an edit of the inventory adds +dev to it.
 - name: Find the package
   ansible.builtin.set_fact:
     etcd_bootstrap_deb_source: >-
       {%- if etcd_bootstrap_package is defined -%}{{ etcd_bootstrap_package }}
       {%- elif (playbook_dir ~ '/etcd-bootstrap.deb') is exists -%}{{ playbook_dir }}/etcd-bootstrap.deb
-      {%- elif etcd_bootstrap_role_checkout and (etcd_bootstrap_role_checkout ~ '/tools/release') is exists -%}
-      {{ etcd_bootstrap_role_checkout }}/build/dist/etcd-bootstrap_
-      {{- lookup('ansible.builtin.pipe', (etcd_bootstrap_role_checkout ~ '/tools/release') | quote ~ ' --version') }}_
-      {{- etcd_bootstrap_host.architecture }}.deb
+      {%- elif etcd_bootstrap_role_checkout -%}
+      {{ lookup('ansible.builtin.pipe', 'ls -t %s/build/dist/etcd-bootstrap_*_%s.deb 2>/dev/null | head -n 1'
+                | format(etcd_bootstrap_role_checkout | quote, etcd_bootstrap_host.architecture | quote)) }}
       {%- endif -%}
 
 - name: Require a package
   ansible.builtin.fail:
     msg: >-
-      {{ etcd_bootstrap_deb_source ~ ' does not exist. Build it with `make deb`, or set' if etcd_bootstrap_deb_source else 'Set' }}
-      etcd_bootstrap_package to the path of the etcd-bootstrap deb for {{ etcd_bootstrap_host.architecture }}.
-  when: etcd_bootstrap_package is not defined and (etcd_bootstrap_deb_source is falsy or etcd_bootstrap_deb_source is not exists)
+      There is no etcd-bootstrap deb for {{ etcd_bootstrap_host.architecture }}. Build it with `make deb` in the role's
+      checkout, or set etcd_bootstrap_package to its path.
+  when: etcd_bootstrap_package is not defined and etcd_bootstrap_deb_source is falsy
 
 - name: Require a data directory that the service can keep
   ansible.builtin.fail:
