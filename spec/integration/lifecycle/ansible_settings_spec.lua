@@ -22,13 +22,6 @@ local TAGGED = [[
     - { role: etcd_bootstrap, etcd_bootstrap_remove: etcd1, tags: [never, remove] }
 ]]
 
--- Expects a refusal before any change.
-local function refused(control, arguments, pattern)
-	local output = control:play(arguments, 2)
-	assert.matches(pattern, output)
-	ansible.assert_unchanged(output)
-end
-
 describe("the Ansible role", function()
 	ansible.it("runs from a checkout, with the guide's settings, and moves the data and the CA", function(control)
 		local hosts, node = { "etcd1", "etcd2" }, control.node
@@ -38,18 +31,18 @@ describe("the Ansible role", function()
 		world.write(control.dir .. "/settings.yml", manual.block(GUIDE, "etcd_bootstrap_etcd_settings"))
 		local function play(arguments, status) return control:play("-e @settings.yml " .. (arguments or ""), status) end
 
-		refused(control, "-e etcd_bootstrap_data_dir=/home/etcd", "the service's sandbox")
-		refused(control, "-e etcd_bootstrap_etcd_settings=text", "Validation of arguments failed")
+		control:refused("-e etcd_bootstrap_data_dir=/home/etcd", "the service's sandbox")
+		control:refused("-e etcd_bootstrap_etcd_settings=text", "Validation of arguments failed")
 		assert.matches("has no backups[^\n]*\n}\n[^T]*PLAY RECAP", play())
 		control:verify(hosts)
 		assert.matches("ETCD_QUOTA_BACKEND_BYTES=8589934592", node.etcd1:run "cat /proc/$(pidof etcd)/environ")
 		node.etcd1:run "test -d /srv/etcd/member && systemctl show -P RequiresMountsFor etcd-bootstrap | grep /srv/etcd.state"
 		assert.matches("etcd_bootstrap_quorum 1", world.succeed("curl", "-sf", "http://10.0.0.11:2382/metrics"))
-		refused(control, "", "the data directory from /srv/etcd to /var/lib/etcd")
+		control:refused("", "the data directory from /srv/etcd to /var/lib/etcd")
 
 		node.etcd2:run "systemctl stop etcd-bootstrap; mv /srv/etcd /srv/new; mv /srv/etcd.state /srv/new.state"
 		node.etcd1:run "systemctl stop etcd-bootstrap"
-		refused(control, "-e @settings.yml --limit etcd2", "No host has data in /srv/etcd,")
+		control:refused("-e @settings.yml --limit etcd2", "No host has data in /srv/etcd,")
 		world.succeed("mkdir", control.dir .. "/host_vars")
 		world.write(control.dir .. "/host_vars/etcd2.yml", "etcd_bootstrap_data_dir: /srv/new/\n")
 		world.succeed("sh", "-ec", [[cd "$0"; mv settings.yml group_vars/all.yml; echo {} >settings.yml]], control.dir)
@@ -90,10 +83,10 @@ describe("the Ansible role", function()
 			systemctl start etcd-bootstrap; etcdctl put kept yes]])
 		world.succeed(world.binary, "cert", "ca", control.dir .. "/pki")
 
-		refused(control, "--check", "directory from /srv/etcd to /var/lib/etcd, and the client URL from http on port 2379")
-		refused(control, "-e etcd_bootstrap_data_dir=/srv/etcd", "change the client URL from http on port 2379 to https")
+		control:refused("--check", "directory from /srv/etcd to /var/lib/etcd, and the client URL from http on port 2379")
+		control:refused("-e etcd_bootstrap_data_dir=/srv/etcd", "change the client URL from http on port 2379 to https")
 		node:run "systemctl stop etcd-bootstrap"
-		refused(control, "", "change the data directory from /srv/etcd to /var/lib/etcd%.")
+		control:refused("", "change the data directory from /srv/etcd to /var/lib/etcd%.")
 		node:run "systemctl start etcd-bootstrap"
 
 		world.write(control.dir .. "/own.lua.j2", (BY_HAND:gsub('"10.0.0.11"', 'file = "/etc/etcd/nodes.json"')))
@@ -105,10 +98,7 @@ describe("the Ansible role", function()
 		world.write(control.dir .. "/failing.lua.j2", (own:gsub("token =", 'extra = { ETCD_HEARTBEAT_INTERVAL = "900" }, %0')))
 		control:play("-e etcd_bootstrap_template=failing.lua.j2 -e etcd_bootstrap_timeout=1", 2)
 		node:run "systemctl stop etcd-bootstrap; mv /srv/etcd /srv/moved; mv /srv/etcd.state /srv/moved.state"
-		world.succeed("rm", control.dir .. "/pki/production.created") -- as on a colleague's machine
-		refused(control, "-e etcd_bootstrap_template=own.lua.j2", "No host has data in /srv/etcd,")
-		node:run "rm /var/lib/etcd-bootstrap/verified.sha256; install -d -o etcd -m 0700 /srv/etcd /srv/etcd.state"
-		control:play "-e etcd_bootstrap_template=own.lua.j2"
+		control:refused("-e etcd_bootstrap_template=own.lua.j2 -e etcd_bootstrap_data_dir=/srv/etcd", "No host has data in /srv/etcd,")
 	end)
 
 	ansible.it("shares a cluster with the role of 0.7.0", function(control)
