@@ -6,10 +6,13 @@ local manual = require "spec.integration.lifecycle.manual"
 local world = require "spec.integration.world"
 
 local HOSTS = { "etcd1" }
+local MOVE = manual.block("guides/ansible.md", "realpath /var/lib/etcd")
+local MOUNT = "mkdir -p /srv/disk /srv/volume; mount --bind /srv/disk /srv/volume\n"
 local STOP = "systemctl stop etcd-bootstrap\n"
 
-local function create(control)
+local function create(control, script)
 	control:launch "etcd1"
+	control.node.etcd1:run(script or "")
 	control:inventory(HOSTS)
 	control:play()
 	control:verify(HOSTS)
@@ -21,10 +24,22 @@ local function reboot(control)
 	control:power_on "etcd1"
 end
 
+-- Plays with and without the variable after a reboot has unmounted the volume, and then mounts it.
+local function miss_volume(control, reason)
+	local node = control.node.etcd1
+	reboot(control)
+	control:play("-e etcd_bootstrap_timeout=1", 2)
+	control:refused("-e etcd_bootstrap_data_dir=/var/lib/etcd", "from /srv/volume/etcd to /var/lib/etcd")
+	world.invariant(assert.not_matches, "ready to serve client requests", node:journal())
+	assert.matches(reason, node:journal())
+	node:run(MOUNT .. "systemctl start etcd-bootstrap")
+	control:verify(HOSTS)
+end
+
 describe("the Ansible role", function()
 	ansible.it("keeps moved data through a reboot, a forgotten variable and a wrong one, in any order", function(control)
 		local node = create(control)
-		node:run(manual.block("guides/ansible.md", "mv -T /var/lib/etcd"))
+		node:run(MOVE)
 		local events = {
 			function() reboot(control) end,
 			function() control:play() end,
@@ -41,29 +56,28 @@ describe("the Ansible role", function()
 		end
 		control:play "-e etcd_bootstrap_data_dir=/srv/etcd"
 		assert.matches("ETCD_DATA_DIR=/srv/etcd\0", node:run "cat /proc/$(pidof etcd)/environ", 1, true)
-		node:run "ln -sfT /gone/etcd /var/lib/etcd; ln -sfT /gone/etcd.state /var/lib/etcd.state" -- as after a second move
+
+		node:run((MOVE:gsub("/srv/etcd", "/srv/second")))
+		control:play "-e etcd_bootstrap_data_dir=/srv/second"
+		node:run "rm -r /srv/etcd"
 		reboot(control)
 		node:run "etcd-bootstrap finish"
 		control:verify(HOSTS)
 	end)
 
-	ansible.it("waits for a volume that holds both directories, and is not in /etc/fstab", function(control)
+	ansible.it("waits for a volume that is not in /etc/fstab", function(control)
 		control.vars.etcd_bootstrap_data_dir = "/srv/volume/etcd"
-		local node = create(control)
-		node:run(STOP .. "mv /srv/volume /srv/unmounted; mkdir /srv/volume")
-		reboot(control)
-		world.wait(function()
-			world.invariant(assert.not_matches, "ready to serve client requests", node:journal())
-			return node:journal():find "/srv/volume/etcd%.state: Permission denied"
-		end, 30, "the wait for the state directory")
+		local node = create(control, "install -d -o 379 /srv/volume\n" .. MOUNT)
+		node:run "rm /var/lib/etcd-bootstrap/verified.sha256" -- as after an interrupted first play
 		world.succeed("rm", control.dir .. "/pki/production.created") -- as on a colleague's machine
-		control:refused("", "No host has data in /srv/volume/etcd,")
-		node:run "mount --bind /srv/unmounted /srv/volume"
-		control:play()
-		control:verify(HOSTS)
+		miss_volume(control, "/srv/volume held etcd's data at the last start and is not mounted")
+	end)
 
-		node:run(STOP .. "rm -r /srv/volume/* /var/lib/etcd-bootstrap/verified.sha256")
-		control:play()
+	ansible.it("keeps a state directory beside the data, even while its volume is not mounted", function(control)
+		control.vars.etcd_bootstrap_data_dir = "/srv/volume/etcd"
+		local node = create(control, MOUNT .. "install -d -o 379 -m 0700 /srv/volume/etcd.state")
+		miss_volume(control, "/srv/volume/etcd%.state")
+		node:run "test -e /srv/volume/etcd.state/memory.json -a ! -e /var/lib/etcd.state/memory.json"
 	end)
 
 	ansible.it("creates a new cluster once both default directories are deleted, as in 0.7.0", function(control)

@@ -36,13 +36,13 @@ describe("the Ansible role", function()
 		assert.matches("has no backups[^\n]*\n}\n[^T]*PLAY RECAP", play())
 		control:verify(hosts)
 		assert.matches("ETCD_QUOTA_BACKEND_BYTES=8589934592", node.etcd1:run "cat /proc/$(pidof etcd)/environ")
-		node.etcd1:run "test -d /srv/etcd/member && systemctl show -P RequiresMountsFor etcd-bootstrap | grep /srv/etcd.state"
+		node.etcd1:run "test -d /srv/etcd/member && systemctl show -P RequiresMountsFor etcd-bootstrap | grep /srv/etcd"
 		assert.matches("etcd_bootstrap_quorum 1", world.succeed("curl", "-sf", "http://10.0.0.11:2382/metrics"))
 		control:refused("", "the data directory from /srv/etcd to /var/lib/etcd")
 
-		node.etcd2:run "systemctl stop etcd-bootstrap; mv /srv/etcd /srv/new; mv /srv/etcd.state /srv/new.state"
+		node.etcd2:run "systemctl stop etcd-bootstrap; mv /srv/etcd /srv/new"
 		node.etcd1:run "systemctl stop etcd-bootstrap"
-		control:refused("-e @settings.yml --limit etcd2", "No host has data in /srv/etcd,")
+		control:refused("-e etcd_bootstrap_data_dir=/srv/wrong --limit etcd2", "from /srv/etcd to /srv/wrong")
 		world.succeed("mkdir", control.dir .. "/host_vars")
 		world.write(control.dir .. "/host_vars/etcd2.yml", "etcd_bootstrap_data_dir: /srv/new/\n")
 		world.succeed("sh", "-ec", [[cd "$0"; mv settings.yml group_vars/all.yml; echo {} >settings.yml]], control.dir)
@@ -93,12 +93,6 @@ describe("the Ansible role", function()
 		assert.matches("has no backups", control:play "-e etcd_bootstrap_template=own.lua.j2")
 		assert.equal(BY_HAND, node:run "cat /etc/etcd-bootstrap.lua.~1~")
 		world.invariant(assert.equal, "yes\n", node:run "etcdctl get kept --print-value-only")
-
-		local own = world.read(control.dir .. "/own.lua.j2")
-		world.write(control.dir .. "/failing.lua.j2", (own:gsub("token =", 'extra = { ETCD_HEARTBEAT_INTERVAL = "900" }, %0')))
-		control:play("-e etcd_bootstrap_template=failing.lua.j2 -e etcd_bootstrap_timeout=1", 2)
-		node:run "systemctl stop etcd-bootstrap; mv /srv/etcd /srv/moved; mv /srv/etcd.state /srv/moved.state"
-		control:refused("-e etcd_bootstrap_template=own.lua.j2 -e etcd_bootstrap_data_dir=/srv/etcd", "No host has data in /srv/etcd,")
 	end)
 
 	ansible.it("shares a cluster with the role of 0.7.0", function(control)

@@ -14,6 +14,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 POLICY = "/etc/etcd-bootstrap.lua"
 CHECKSUMS = "/var/lib/etcd-bootstrap/verified.sha256"
+DROP_IN = Path("/etc/systemd/system/etcd-bootstrap.service.d/00-ansible-data-dir.conf")
 PKI = Path("/etc/etcd/pki")
 DIRECTORIES = {"ETCD_DATA_DIR": "data directory", "ETCD_WAL_DIR": "WAL directory"}
 URLS = {"ETCD_ADVERTISE_CLIENT_URLS": "client", "ETCD_INITIAL_ADVERTISE_PEER_URLS": "peer"}
@@ -68,10 +69,7 @@ def directory(settings: dict[str, str], name: str) -> str:
     return os.path.realpath(os.path.join("/", path))
 
 
-def has_data(settings: dict[str, str]) -> bool | None:
-    """Returns None if the settings do not name the data directory."""
-    if not settings.get("ETCD_DATA_DIR"):
-        return None
+def has_data(settings: dict[str, str]) -> bool:
     database = Path(directory(settings, "ETCD_DATA_DIR"), "member/snap/db")
     return database.exists() or any(Path(directory(settings, "ETCD_WAL_DIR")).glob("*.wal"))
 
@@ -84,12 +82,13 @@ def endpoint(urls: str) -> str:
 def changes(old: dict[str, str], new: dict[str, str], running: bool, managed: bool) -> list[str]:
     """Describes each difference that the role refuses.
 
-    A stopped node has only its data to lose. A restart can move a peer URL, but only the role's own node is meant to.
+    A stopped node has only its data to lose. If it has the drop-in, that data may be on a volume that is not mounted.
+    A restart can move a peer URL, but only the role's own node is meant to.
     """
     found = []
     for name, label in DIRECTORIES.items() if old.get("ETCD_DATA_DIR") and new.get("ETCD_DATA_DIR") else []:
         before, after = directory(old, name), directory(new, name)
-        if before != after and (running or (has_data(old) and not has_data(new))):
+        if before != after and (running or ((has_data(old) or DROP_IN.exists()) and not has_data(new))):
             found.append(f"the {label} from {before} to {after}")
             break
     for name, label in URLS.items() if running else []:
@@ -106,7 +105,7 @@ def main() -> None:
     service = module.run_command(["systemctl", "show", "--property=MainPID", "--value", "etcd-bootstrap"])[1].strip()
     settings = running_settings(service)
     has_tls = all((PKI / name).exists() for name in ("ca.crt", "node.crt", "node.key"))
-    record, has_served = read(CHECKSUMS), os.path.exists(CHECKSUMS)
+    record = read(CHECKSUMS)
     planned = rendered_settings(module, module.params["policy"])
     if planned and settings:  # etcd inherits what the unit sets
         planned.setdefault("ETCD_WAL_DIR", environment(service).get("ETCD_WAL_DIR", ""))
@@ -118,10 +117,7 @@ def main() -> None:
         cert=certificates(PKI / "node.crt" if has_tls else settings.get("ETCD_PEER_CERT_FILE")),
         server_cert=certificates(settings.get("ETCD_CERT_FILE")),
         ca_pending=bool(has_tls and record) and module.sha256(str(PKI / "ca.crt")) not in record,
-        has_served=has_served,
-        has_data=has_data(planned),
-        data_dir=planned.get("ETCD_DATA_DIR"),
-        changes=changes(present, planned, running, has_served),
+        changes=changes(present, planned, running, os.path.exists(CHECKSUMS)),
     )
 
 

@@ -43,7 +43,7 @@ argument_specs:
         default: /var/lib/etcd
         description: >-
           etcd's data directory, outside /boot, /etc, /home, /root, /tmp, /usr and /var/tmp. The state directory is
-          beside it, with the suffix `.state`.
+          /var/lib/etcd.state, unless the node already has one beside its data.
       etcd_bootstrap_etcd_settings:
         type: dict
         default: {}

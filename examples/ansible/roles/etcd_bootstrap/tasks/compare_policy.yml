@@ -11,7 +11,7 @@
   ansible.builtin.fail:
     msg: >-
       The new policy would change {{ etcd_bootstrap_comparison.changes | join(', and ') }}. Make etcd_bootstrap_data_dir
-      or your template match the node. To move the data, follow docs/guides/ansible.md.
+      or your template match the node. To move the data, or if it is lost, follow docs/guides/ansible.md.
   when:
     - etcd_bootstrap_comparison.changes | default([]) | length > 0
     - etcd_bootstrap_comparison.running or etcd_bootstrap_node_of.values() | map(attribute='running') is not any

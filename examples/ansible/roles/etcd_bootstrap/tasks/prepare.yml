@@ -34,16 +34,9 @@
   loop: [/etc/etcd/pki, "{{ etcd_bootstrap_deb | dirname }}"]
   when: not etcd_bootstrap_host.verified
 
-- name: Prepare another data directory
-  when: etcd_bootstrap_has_custom_path
+- name: Have the unit mount and create another data directory
+  when: etcd_bootstrap_data_path != '/var/lib/etcd' and etcd_bootstrap_data_path_suits
   block:
-    # If the unit created it, a node whose volume is not mounted would look new. The module `file` would also give the
-    # parent directories to etcd.
-    - name: Create the state directory
-      ansible.builtin.command:
-        cmd: install -d -o etcd -g etcd -m 0700 {{ etcd_bootstrap_data_path }}.state
-        creates: "{{ etcd_bootstrap_data_path }}.state"
-
     - name: Create the directory of the unit's drop-ins
       ansible.builtin.file:
         path: "{{ etcd_bootstrap_drop_in | dirname }}"
@@ -55,13 +48,12 @@
         content: |
           # Managed by Ansible.
           [Unit]
-          RequiresMountsFor={{ etcd_bootstrap_data_path }} {{ etcd_bootstrap_data_path }}.state
+          RequiresMountsFor={{ etcd_bootstrap_data_path }} {{ etcd_bootstrap_state_path }}
 
           [Service]
+          # After a move, /var/lib/etcd may be a link to a volume that is gone.
           ExecStartPre=
-          # After a move, these may be links to a volume that is gone.
-          ExecStartPre=-+install -d -o etcd -g etcd -m 0700 /var/lib/etcd /var/lib/etcd.state
-          ExecStartPre=+install -d -o etcd -g etcd -m 0700 {{ etcd_bootstrap_data_path }}
+          ExecStartPre=+install -d -o etcd -g etcd -m 0700 {{ etcd_bootstrap_data_path }} /var/lib/etcd.state
         dest: "{{ etcd_bootstrap_drop_in }}"
         mode: "0644"
 

@@ -17,9 +17,6 @@
       ansible.builtin.import_tasks: compare_policy.yml
       when: etcd_bootstrap_stays
 
-    - name: Require the data of a stopped cluster
-      ansible.builtin.import_tasks: require_data.yml
-
     - name: Choose the TLS files
       ansible.builtin.import_tasks: certificates.yml
 

@@ -31,7 +31,10 @@ etcd_bootstrap_data_path: "{{ etcd_bootstrap_data_dir | default('/var/lib/etcd')
 etcd_bootstrap_data_path_suits: >-
   {{ etcd_bootstrap_data_path is match('(/[A-Za-z0-9_-][A-Za-z0-9_.-]*)+$')
      and etcd_bootstrap_data_path is not match('/(boot|etc|home|root|tmp|usr|var/tmp)(/|$)') }}
-etcd_bootstrap_has_custom_path: "{{ etcd_bootstrap_data_path != '/var/lib/etcd' and etcd_bootstrap_data_path_suits }}"
+
+# The state directory stays off the data volume, so that the safety gate can tell a missing volume from a new node.
+# A node that already has it beside the data keeps it there.
+etcd_bootstrap_state_path: "{{ etcd_bootstrap_data_path if etcd_bootstrap_host.has_adjacent_state else '/var/lib/etcd' }}.state"
 
 # It resets ExecStartPre=, so it must come before the user's drop-ins.
 etcd_bootstrap_drop_in: /etc/systemd/system/etcd-bootstrap.service.d/00-ansible-data-dir.conf
