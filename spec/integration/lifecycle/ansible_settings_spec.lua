@@ -113,6 +113,10 @@ describe("the Ansible role", function()
 		end))
 		control:verify { "etcd1" }
 
+		world.succeed("sh", "-ec", [[cd "$0"; own=collections/ansible_collections/example/etcd; mkdir -p $own; cp -r roles $own
+			sed 's/- etcd_bootstrap$/- example.etcd.etcd_bootstrap/' site.yml >collected.yml]], control.dir)
+		assert.matches("example.etcd.etcd_bootstrap : Read the status", play "collected.yml", 1, true)
+
 		world.write(control.dir .. "/tagged.yml", TAGGED)
 		control.playbook = "tagged.yml"
 		for arguments, runs in pairs { [""] = 1, ["--tags other"] = 0, ["--skip-tags always"] = 1, ["--tags etcd"] = 1 } do

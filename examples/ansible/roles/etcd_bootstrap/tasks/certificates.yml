@@ -1,7 +1,7 @@
 # Sets etcd_bootstrap_tls_choice. It writes only on the control machine, and the throttle lets one host create the CA.
 ---
 - name: Create, renew and choose the certificates
-  etcd_bootstrap_tls:
+  ansible.legacy.etcd_bootstrap_tls: # noqa: fqcn[canonical]
     host: "{{ inventory_hostname }}"
     address: "{{ etcd_bootstrap_host.address }}"
     nodes: "{{ etcd_bootstrap_node_of }}"

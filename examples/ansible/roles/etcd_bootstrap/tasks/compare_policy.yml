@@ -1,7 +1,7 @@
 # Refuses a policy that would separate a node from its data or its peers. It changes nothing.
 ---
 - name: Compare the policy with the node's settings
-  etcd_bootstrap_node:
+  ansible.legacy.etcd_bootstrap_node: # noqa: fqcn[canonical]
     policy: "{{ lookup('ansible.builtin.template', etcd_bootstrap_template) }}"
   register: etcd_bootstrap_comparison
   when: etcd_bootstrap_host.has_policy or etcd_bootstrap_host.running

@@ -5,6 +5,13 @@
 #   4. No policy separates a node from its data, and a replaced policy is kept.
 #   5. The next run completes a run that failed or was interrupted.
 ---
+- name: Load the plugins inside a collection
+  ansible.builtin.include_role:
+    name: "{{ role_path }}"
+    tasks_from: plugins.yml
+  when: ansible_collection_name is defined
+  tags: always
+
 # Every step needs the same inspection and plan, so the tags choose etcd_bootstrap_steps, and not single tasks. The first
 # step that --tags names runs them all, because --skip-tags would remove a task that had all three tags.
 - name: Follow the tag etcd_bootstrap_certificates

@@ -52,7 +52,7 @@
           {% endfor %}
 
     - name: Read the certificates of every reachable host
-      etcd_bootstrap_node:
+      ansible.legacy.etcd_bootstrap_node: # noqa: fqcn[canonical]
       delegate_to: "{{ item }}"
       loop: "{{ etcd_bootstrap_reached }}"
       register: etcd_bootstrap_read
