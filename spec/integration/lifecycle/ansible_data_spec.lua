@@ -85,5 +85,9 @@ describe("the Ansible role", function()
 		node:run(STOP .. "rm -r /var/lib/etcd /var/lib/etcd.state")
 		control:play()
 		node:run "test -d /var/lib/etcd/member/wal"
+
+		node:run(STOP .. "rm -r /var/lib/etcd*")
+		control:play "-e etcd_bootstrap_data_dir=/srv/etcd"
+		node:run "test -d /srv/etcd/member/wal"
 	end)
 end)

@@ -14,7 +14,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 POLICY = "/etc/etcd-bootstrap.lua"
 CHECKSUMS = "/var/lib/etcd-bootstrap/verified.sha256"
-DROP_IN = Path("/etc/systemd/system/etcd-bootstrap.service.d/00-ansible-data-dir.conf")
+DROP_IN = "/etc/systemd/system/etcd-bootstrap.service.d/00-ansible-data-dir.conf"
 PKI = Path("/etc/etcd/pki")
 DIRECTORIES = {"ETCD_DATA_DIR": "data directory", "ETCD_WAL_DIR": "WAL directory"}
 URLS = {"ETCD_ADVERTISE_CLIENT_URLS": "client", "ETCD_INITIAL_ADVERTISE_PEER_URLS": "peer"}
@@ -74,6 +74,11 @@ def has_data(settings: dict[str, str]) -> bool:
     return database.exists() or any(Path(directory(settings, "ETCD_WAL_DIR")).glob("*.wal"))
 
 
+def may_have_data(settings: dict[str, str]) -> bool:
+    """A directory that the role's drop-in names may be on a volume that is not mounted."""
+    return has_data(settings) or f"RequiresMountsFor={settings['ETCD_DATA_DIR']} " in read(DROP_IN)
+
+
 def endpoint(urls: str) -> str:
     url = urlsplit(urls.split(",")[0])
     return f"{url.scheme} on port {url.port}"
@@ -82,13 +87,12 @@ def endpoint(urls: str) -> str:
 def changes(old: dict[str, str], new: dict[str, str], running: bool, managed: bool) -> list[str]:
     """Describes each difference that the role refuses.
 
-    A stopped node has only its data to lose. If it has the drop-in, that data may be on a volume that is not mounted.
-    A restart can move a peer URL, but only the role's own node is meant to.
+    A stopped node has only its data to lose. A restart can move a peer URL, but only the role's own node is meant to.
     """
     found = []
     for name, label in DIRECTORIES.items() if old.get("ETCD_DATA_DIR") and new.get("ETCD_DATA_DIR") else []:
         before, after = directory(old, name), directory(new, name)
-        if before != after and (running or ((has_data(old) or DROP_IN.exists()) and not has_data(new))):
+        if before != after and (running or (may_have_data(old) and not has_data(new))):
             found.append(f"the {label} from {before} to {after}")
             break
     for name, label in URLS.items() if running else []:
