@@ -7,6 +7,7 @@ local task = require "util.task"
 local world = require "spec.integration.world"
 
 local NODES = { "a", "b", "c" }
+local ALL_STARTED = "no quorum, 3 members.*\nsurviving[^\n]*" .. ("\n  %l: revision [^\n]*"):rep(3)
 
 local function diagnose(w, name)
 	local run = w:beside(name, "diagnose")
@@ -30,7 +31,7 @@ end
 -- Returns the node and the command on which all nodes agree, after the comparison of WALs that they may ask for.
 local function advised(w)
 	local texts = task.map(NODES, function(name)
-		return world.await_match("\nsurviving[^\n]*" .. ("\n  %l: [^\n]*"):rep(3), function() return diagnose(w, name) end)
+		return world.await_match(ALL_STARTED, function() return diagnose(w, name) end)
 	end)
 	local sentence, ends = texts[1]:match "run the command below on [^.]*%.", {}
 	local node = sentence:match "on (%l)%f[%W]"
