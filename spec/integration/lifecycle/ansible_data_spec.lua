@@ -7,7 +7,8 @@ local world = require "spec.integration.world"
 
 local HOSTS = { "etcd1" }
 local MOVE = manual.block("guides/ansible.md", "realpath /var/lib/etcd")
-local MOUNT = "mkdir -p /srv/disk /srv/volume; mount --bind /srv/disk /srv/volume\n"
+-- The unit gives the bare mount point to etcd, so permissions do not keep a node from starting without the volume.
+local MOUNT = "mkdir -p /srv/disk /var/lib/etcd; mount --bind /srv/disk /var/lib/etcd\n"
 local STOP = "systemctl stop etcd-bootstrap\n"
 
 local function create(control, script)
@@ -29,7 +30,7 @@ local function miss_volume(control, reason)
 	local node = control.node.etcd1
 	reboot(control)
 	control:play("-e etcd_bootstrap_timeout=1", 2)
-	control:refused("-e etcd_bootstrap_data_dir=/var/lib/etcd", "from /srv/volume/etcd to /var/lib/etcd")
+	control:refused("-e etcd_bootstrap_data_dir=/var/lib/etcd", "from /var/lib/etcd/data to /var/lib/etcd")
 	world.invariant(assert.not_matches, "ready to serve client requests", node:journal())
 	assert.matches(reason, node:journal())
 	node:run(MOUNT .. "systemctl start etcd-bootstrap")
@@ -66,18 +67,24 @@ describe("the Ansible role", function()
 	end)
 
 	ansible.it("waits for a volume that is not in /etc/fstab", function(control)
-		control.vars.etcd_bootstrap_data_dir = "/srv/volume/etcd"
-		local node = create(control, "install -d -o 379 /srv/volume\n" .. MOUNT)
+		control.vars.etcd_bootstrap_data_dir = "/var/lib/etcd/data"
+		local node = create(control, MOUNT)
 		node:run "rm /var/lib/etcd-bootstrap/verified.sha256" -- as after an interrupted first play
 		world.succeed("rm", control.dir .. "/pki/production.created") -- as on a colleague's machine
-		miss_volume(control, "/srv/volume held etcd's data at the last start and is not mounted")
+		miss_volume(control, "/var/lib/etcd held etcd's data at the last start and is not mounted")
 	end)
 
 	ansible.it("keeps a state directory beside the data, even while its volume is not mounted", function(control)
-		control.vars.etcd_bootstrap_data_dir = "/srv/volume/etcd"
-		local node = create(control, MOUNT .. "install -d -o 379 -m 0700 /srv/volume/etcd.state")
-		miss_volume(control, "/srv/volume/etcd%.state")
-		node:run "test -e /srv/volume/etcd.state/memory.json -a ! -e /var/lib/etcd.state/memory.json"
+		control.vars.etcd_bootstrap_data_dir = "/var/lib/etcd/data"
+		local node = create(control, MOUNT .. "install -d -o 379 -m 0700 /var/lib/etcd/data.state")
+		miss_volume(control, "/var/lib/etcd/data%.state is missing; mount its volume")
+		node:run "test -e /var/lib/etcd/data.state/memory.json -a ! -e /var/lib/etcd.state/memory.json"
+
+		node:run((MOVE:gsub("/var/lib/etcd%)", "/var/lib/etcd/data)"):gsub("/srv/etcd", "/var/lib/etcd/moved")))
+		node:run "cmp /var/lib/etcd/data.state/memory.json /var/lib/etcd.state/memory.json"
+		control:play "-e etcd_bootstrap_data_dir=/var/lib/etcd/moved"
+		assert.matches('state_dir = "/var/lib/etcd.state"', node:run "cat /etc/etcd-bootstrap.lua", 1, true)
+		control:verify(HOSTS)
 	end)
 
 	ansible.it("creates a new cluster once both default directories are deleted, as in 0.7.0", function(control)

@@ -44,16 +44,8 @@
         mode: "0755"
 
     - name: Write the drop-in
-      ansible.builtin.copy:
-        content: |
-          # Managed by Ansible.
-          [Unit]
-          RequiresMountsFor={{ etcd_bootstrap_data_path }} {{ etcd_bootstrap_state_path }}
-
-          [Service]
-          # After a move, /var/lib/etcd may be a link to a volume that is gone.
-          ExecStartPre=
-          ExecStartPre=+install -d -o etcd -g etcd -m 0700 {{ etcd_bootstrap_data_path }} /var/lib/etcd.state
+      ansible.builtin.template:
+        src: data-dir.conf.j2
         dest: "{{ etcd_bootstrap_drop_in }}"
         mode: "0644"
 
