@@ -29,6 +29,7 @@ end
 local function miss_volume(control, reason)
 	local node = control.node.etcd1
 	reboot(control)
+	node:run "etcd-bootstrap pause; etcd-bootstrap resume"
 	control:play("-e etcd_bootstrap_timeout=1", 2)
 	control:refused("-e etcd_bootstrap_data_dir=/var/lib/etcd", "from /var/lib/etcd/data to /var/lib/etcd")
 	world.invariant(assert.not_matches, "ready to serve client requests", node:journal())
@@ -77,7 +78,7 @@ describe("the Ansible role", function()
 	ansible.it("keeps a state directory beside the data, even while its volume is not mounted", function(control)
 		control.vars.etcd_bootstrap_data_dir = "/var/lib/etcd/data"
 		local node = create(control, MOUNT .. "install -d -o 379 -m 0700 /var/lib/etcd/data.state")
-		miss_volume(control, "/var/lib/etcd/data%.state is missing; mount its volume")
+		miss_volume(control, "/var/lib/etcd/data and its state are missing; mount their volume%. If it is lost")
 		node:run "test -e /var/lib/etcd/data.state/memory.json -a ! -e /var/lib/etcd.state/memory.json"
 
 		node:run((MOVE:gsub("/var/lib/etcd%)", "/var/lib/etcd/data)"):gsub("/srv/etcd", "/var/lib/etcd/moved")))
