@@ -18,7 +18,8 @@ local TAGGED = [[
   pre_tasks:
     - { set_fact: { downloaded: etcd-bootstrap.deb }, tags: etcd }
   roles:
-    - { role: etcd_bootstrap, etcd_bootstrap_package: "{{ downloaded }}", for_a_template: 1, tags: etcd }
+    - { role: etcd_bootstrap, etcd_bootstrap_package: "{{ downloaded }}", for_a_template: 1, tags: etcd,
+        when: downloaded | length > 0 }
     - { role: etcd_bootstrap, etcd_bootstrap_remove: etcd1, tags: [never, remove] }
 ]]
 

@@ -5,13 +5,6 @@
 #   4. No policy separates a node from its data, and a replaced policy is kept.
 #   5. The next run completes a run that failed or was interrupted.
 ---
-- name: Load the plugins inside a collection
-  ansible.builtin.include_role:
-    name: "{{ role_path }}"
-    tasks_from: plugins.yml
-  when: ansible_collection_name is defined
-  tags: always
-
 # Every step needs the same inspection and plan, so the tags choose etcd_bootstrap_steps, and not single tasks. The first
 # step that --tags names runs them all, because --skip-tags would remove a task that had all three tags.
 - name: Follow the tag etcd_bootstrap_certificates
@@ -19,23 +12,23 @@
   tags: etcd_bootstrap_certificates
   block:
     - name: Run the named steps, from certificates on
-      ansible.builtin.include_tasks: run.yml
+      ansible.builtin.include_tasks: load.yml
 
 - name: Follow the tag etcd_bootstrap_membership
   when: etcd_bootstrap_named_tags is truthy and etcd_bootstrap_steps[:1] == ['membership']
   tags: etcd_bootstrap_membership
   block:
     - name: Run the named steps, from membership on
-      ansible.builtin.include_tasks: run.yml
+      ansible.builtin.include_tasks: load.yml
 
 - name: Follow the tag etcd_bootstrap_update
   when: etcd_bootstrap_named_tags is truthy and etcd_bootstrap_steps[:1] == ['update']
   tags: etcd_bootstrap_update
   block:
     - name: Run the named steps, from update on
-      ansible.builtin.include_tasks: run.yml
+      ansible.builtin.include_tasks: load.yml
 
 # Without a tag of its own, this follows those that a playbook gives the role.
 - name: Run every step that is not skipped
-  ansible.builtin.include_tasks: run.yml
+  ansible.builtin.include_tasks: load.yml
   when: etcd_bootstrap_named_tags is falsy
