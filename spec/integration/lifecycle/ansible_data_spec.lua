@@ -73,6 +73,11 @@ describe("the Ansible role", function()
 		node:run "rm /var/lib/etcd-bootstrap/verified.sha256" -- as after an interrupted first play
 		world.succeed("rm", control.dir .. "/pki/production.created") -- as on a colleague's machine
 		miss_volume(control, "/var/lib/etcd held etcd's data at the last start and is not mounted")
+
+		node:run(STOP .. [[mkdir /srv/private; cd /var/lib/etcd; runuser -u etcd -- sh -ec 'mv data aside; ln -s /srv/private data'
+			systemctl start --no-block etcd-bootstrap]])
+		world.await_match("^[1-9]", function() return node:run "systemctl show -P MainPID etcd-bootstrap" end)
+		world.invariant(assert.equal, "root\n", node:run "stat -c %U /srv/private")
 	end)
 
 	ansible.it("keeps a state directory beside the data, even while its volume is not mounted", function(control)
