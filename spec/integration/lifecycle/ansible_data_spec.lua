@@ -73,11 +73,19 @@ describe("the Ansible role", function()
 		node:run "rm /var/lib/etcd-bootstrap/verified.sha256" -- as after an interrupted first play
 		world.succeed("rm", control.dir .. "/pki/production.created") -- as on a colleague's machine
 		miss_volume(control, "/var/lib/etcd held etcd's data at the last start and is not mounted")
+	end)
 
-		node:run(STOP .. [[mkdir /srv/private; cd /var/lib/etcd; runuser -u etcd -- sh -ec 'mv data aside; ln -s /srv/private data'
-			systemctl start --no-block etcd-bootstrap]])
-		world.await_match("^[1-9]", function() return node:run "systemctl show -P MainPID etcd-bootstrap" end)
-		world.invariant(assert.equal, "root\n", node:run "stat -c %U /srv/private")
+	ansible.it("gives etcd its data directory, but not the target of a link that etcd has made", function(control)
+		control.vars.etcd_bootstrap_data_dir = "/srv/link/etcd"
+		local node = create(control, "mkdir /srv/private; install -d -o 379 /srv/own; ln -s own /srv/link")
+		for _, script in ipairs {
+			"rm -r /srv/own/etcd; runuser -u etcd -- ln -s /srv/private /srv/own/etcd",
+			"rm /srv/link; mkdir /srv/link; ln -s /srv/own/etcd /srv/link/etcd",
+		} do
+			node:run(STOP .. script .. "\nsystemctl start --no-block etcd-bootstrap")
+			world.await_match("^[1-9]", function() return node:run "systemctl show -P MainPID etcd-bootstrap" end)
+			world.invariant(assert.equal, "root\n", node:run "stat -c %U /srv/private")
+		end
 	end)
 
 	ansible.it("keeps a state directory beside the data, even while its volume is not mounted", function(control)
