@@ -359,6 +359,7 @@
 ---@field fault string?        fail: the reason without its advice; not read from a script
 ---@field cause string?        wait, fail: the cause code of the problem behind it
 ---@field warn boolean?        it is logged as a warning
+---@field symptom boolean?     wait: the cause is unknown; not read from a script
 ---@field row integer?         of steady's plans: the row of the decision table, for diagnose to name it
 ---@field waiting_for {instance: string, why: string}[]?  wait
 ---@class Allowed              what permit:take returns
@@ -1006,6 +1007,12 @@ function net.same(url, other) end
 function net.address(text) end
 ---@return boolean|nil, string?, Code?
 function net.inside(address, cidr) end
+--- (waits) Begins a TCP connection to an IP address, and resets it before the server accepts it.
+---@param address string
+---@param port integer
+---@param timeout number
+---@return number|nil seconds, string?, Code?  the round-trip time, as the kernel has measured it
+function net.handshake(address, port, timeout) end
 --- (waits) What the system's resolver says of a host name, /etc/hosts heeded.
 ---@return string[]|nil, string?, Code?  canonical addresses
 function net.resolve(host) end
@@ -1182,6 +1189,10 @@ function fs.rmdir(path) end
 --- Flushes a file or a directory to the disk.
 ---@return true|nil, string?, Code?
 function fs.sync(path) end
+--- Writes and flushes 4 KiB to an unnamed file (O_TMPFILE) in a directory. Returns false if the file system has no such
+--- files. On a frozen file system it blocks and cannot be killed, so call it in a child process.
+---@return boolean|nil, string?, Code?
+function fs.test_write(directory) end
 --- The absolute path of an existing file, without symbolic links.
 ---@return string|nil, string?, Code?
 function fs.realpath(path) end

@@ -31,6 +31,7 @@ end
 libraries.hidden = {
 	task = { pure = "use task.guard" },
 	http = { open = "use http.request", lead = "use http.request with the IP address in the URL" },
+	fs = { test_write = "use fs.rehearse" }, net = { handshake = "use http.request" },
 	inventory = { read = "use inventory { ... }" },
 	["core.proc"] = { exec = "to choose the command that starts etcd, set the policy key `exec`" },
 	os = {

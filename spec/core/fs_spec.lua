@@ -175,6 +175,15 @@ describe("core.fs", function()
 			assert.same({ "a", "b", "c", "pipe" }, fs.list(dir))
 		end)
 
+		it("is tested with a write that leaves no file", function()
+			shell("mkdir '%s'; ln -s d '%s'; touch '%s'", at "d", at "link", at "file")
+			for _, name in ipairs { "d", "link" } do assert.is_true(fs.test_write(at(name))) end
+			assert.same({}, fs.list(at "d"))
+			refuses("missing", "none", fs.test_write(at "none"))
+			refuses("io", "Not a directory", fs.test_write(at "file"))
+			assert.is_not_true(fs.test_write "/proc")
+		end)
+
 		it("is compared with what it would give a file", function()
 			assert(fs.write(at "a", "x", { mode = "0640" }))
 			shell("ln -s a '%s'", at "b")

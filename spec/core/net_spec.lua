@@ -1,7 +1,11 @@
 -- core.net: one form for each URL and address, and refusals that say what is wrong.
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
-local task = require "core.task"
+local pipe = require "core.pipe"
+local proc = require "core.proc"
+local sockets = require "util.sockets"
+local tables = require "util.tables"
+local task = require "util.task"
 
 describe("net.url", function()
 	local canonical = {
@@ -249,6 +253,41 @@ describe("net.source", function()
 		for _, text in ipairs { "", "localhost", "127.0.0.1:80", "127.0.0.1\0" } do
 			assert.equal("parse", (select(3, net.source(text))))
 		end
+	end)
+end)
+
+describe("net.handshake", function()
+	local function listen(backlog)
+		local script = ("import socket, signal; s = socket.create_server(('127.44.9.1', 8001), backlog=%d); %s"
+			.. "print(flush=True); signal.pause()"):format(backlog, backlog == 0 and "c = socket.create_connection(s.getsockname()); " or "")
+		local ready, path = assert(pipe.open())
+		local child = assert(proc.spawn { "python3", "-c", script, stdout = path })
+		assert(ready:wait "read")
+		return setmetatable({}, { __close = function()
+			local _ <close> = ready
+			child:kill "KILL"
+			child:wait()
+		end })
+	end
+
+	it("times a connection that the server never sees", function()
+		local _ <close> = listen(8)
+		local seconds = assert(net.handshake("127.44.9.1", 8001, 5))
+		assert.is_true(seconds > 0 and seconds < 5)
+		assert.equal(0, assert(tables.find(sockets.listeners(), "host", "127.44.9.1")).queued)
+	end)
+
+	it("tells a refusal from a timeout", function()
+		assert.same({ nil, "Connection refused", "refused" }, { net.handshake("127.44.9.1", 8001, 5) })
+		local _ <close> = listen(0)
+		assert.same({ nil, "Connection timed out", "timeout" }, { net.handshake("127.44.9.1", 8001, 0.05) })
+		assert.equal("timeout", (select(3, task.within(0.01, net.handshake, "127.44.9.1", 8001, 60))))
+	end)
+
+	it("accepts only an IP address, a port and a finite time", function()
+		assert.equal("io", (select(3, net.handshake("localhost", 8001, 1))))
+		assert.error_matches(function() net.handshake("127.44.9.1", 65536, 1) end, "port")
+		assert.error_matches(function() net.handshake("127.44.9.1", 8001, 0 / 0) end, "timeout")
 	end)
 end)
 

@@ -5,10 +5,10 @@
  */
 #include "net/dns.h"
 
+#include "net/net.h"
 #include "runtime/core.h"
 #include "runtime/loop.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -66,10 +66,7 @@ static void socket_ready(struct watch *w, uint32_t events)
 static int push_answer(lua_State *L, struct op *op)
 {
 	const struct exchange *x = (struct exchange *)op;
-	const char *code = x->error == ETIMEDOUT                                 ? "timeout"
-			   : x->error == ECONNREFUSED                            ? "refused"
-			   : x->error == EHOSTUNREACH || x->error == ENETUNREACH ? "unreachable"
-										 : "io";
+	const char *code = net_code(x->error);
 
 	if (x->error == ETIMEDOUT)
 		return fail(L, code,
@@ -89,24 +86,6 @@ static void release_exchange(void *object)
 	timers_unset(&x->timer);
 	loop_watch(&x->watch, x->fd, 0);
 	close_fd(&x->fd);
-}
-
-/* Whether the connection is made, or on its way; else errno tells. */
-static bool dial(struct exchange *x, const char *address, in_port_t port)
-{
-	struct sockaddr_in v4 = { .sin_family = AF_INET, .sin_port = htons(port) };
-	struct sockaddr_in6 v6 = { .sin6_family = AF_INET6, .sin6_port = htons(port) };
-	bool is_v4 = inet_pton(AF_INET, address, &v4.sin_addr) == 1;
-	const struct sockaddr *to = is_v4 ? (struct sockaddr *)&v4 : (struct sockaddr *)&v6;
-
-	if (!is_v4 && inet_pton(AF_INET6, address, &v6.sin6_addr) != 1) {
-		errno = EINVAL;
-		return false;
-	}
-	x->fd = socket(to->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-	return x->fd >= 0 &&
-	       (connect(x->fd, to, is_v4 ? sizeof v4 : sizeof v6) == 0 || errno == EINPROGRESS) &&
-	       loop_watch(&x->watch, x->fd, EPOLLOUT);
 }
 
 /* dns.exchange{address=, port=, message=, timeout=} -> message | nil, message, code   (waits) */
@@ -139,7 +118,8 @@ int dns_exchange(lua_State *L)
 	x->frame[1] = (unsigned char)n;
 	memcpy(x->frame + 2, lua_tostring(L, 3), n);
 	x->n = 2 + n;
-	if (!dial(x, address, (in_port_t)port))
+	if (!net_dial(address, (uint16_t)port, DIAL_TO_USE, &x->fd) ||
+	    !loop_watch(&x->watch, x->fd, EPOLLOUT))
 		end(x, errno);
 	else if (!timers_set(&x->timer, loop_now() + timeout))
 		return luaL_error(L, "cannot send the DNS request: out of memory");

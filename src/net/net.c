@@ -448,6 +448,7 @@ int luaopen_core_net(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
 		{ "address", net_address },
+		{ "handshake", net_handshake },
 		{ "inside", net_inside },
 		{ "interfaces", net_interfaces },
 		{ "join", net_join },

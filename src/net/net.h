@@ -7,6 +7,7 @@
 #include <lua.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <sys/socket.h>
 
 #define NET_ADDRESS 46 /* room of a canonical one */
@@ -17,6 +18,14 @@ bool net_canonical(const char *text, size_t n, char *out, size_t room);
 
 /* Write the canonical form of an IP address; false when it is of another family. */
 bool net_sockaddr(const struct sockaddr *a, char out[NET_ADDRESS]);
+
+/* connect.c */
+enum dial { DIAL_TO_USE, DIAL_TO_TEST };
+/* Begin to connect a new non-blocking socket; false with errno.  The caller closes *fd. */
+bool net_dial(const char *address, uint16_t port, enum dial purpose, int *fd);
+/* Return the code for the error number of a connection. */
+const char *net_code(int error);
+int net_handshake(lua_State *L);
 
 /* resolve.c */
 int net_resolve(lua_State *L);

@@ -431,6 +431,23 @@ bool disk_sync(const char *path, struct trouble *t)
 	return ok;
 }
 
+bool disk_test_write(const char *path, struct trouble *t)
+{
+	char inside[PATH_MAX], target[PATH_MAX], block[4096];
+	struct path p;
+	int fd = -1;
+
+	if ((size_t)snprintf(inside, sizeof inside, "%s/", path) >= sizeof inside)
+		return stuck(t, "", ENAMETOOLONG);
+	memset(block, 'x', sizeof block); /* a file system may not store zeros */
+	if (path_resolve(inside, PATH_FOLLOW, &p) && path_spell(&p, target) && path_enter(&p))
+		fd = open_resolved(target, O_TMPFILE | O_WRONLY | O_EXCL);
+	path_close(&p);
+	bool ok = fd >= 0 ? fill(fd, block, sizeof block, t) : stuck(t, "", errno);
+	close_fd(&fd);
+	return ok;
+}
+
 static bool remove_with(int (*call)(const char *), const char *path, struct trouble *t)
 {
 	char target[PATH_MAX];

@@ -65,6 +65,10 @@ bool disk_rename(const char *from, const char *to, struct trouble *t);
 /* Flush a file or a directory. */
 bool disk_sync(const char *path, struct trouble *t);
 
+/* Write and flush one block of an unnamed file in a directory, so that nothing can be left behind.
+ * Fails with EOPNOTSUPP if the file system has no such files. */
+bool disk_test_write(const char *path, struct trouble *t);
+
 /* Remove an empty directory; missing is fine. */
 bool disk_rmdir(const char *path, struct trouble *t);
 

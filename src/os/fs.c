@@ -438,6 +438,19 @@ static int fs_sync(lua_State *L)
 	return change_path(L, "fs.sync", "fsync", disk_sync);
 }
 
+/* fs.test_write(directory) -> boolean | nil, message, code */
+static int fs_test_write(lua_State *L)
+{
+	const char *path = fs_check_path(L, 1);
+	struct trouble t = { 0 };
+
+	no_effect(L, "fs.test_write");
+	if (disk_test_write(path, &t) || t.error != EOPNOTSUPP)
+		return fs_finish(L, "write to", path, &t);
+	lua_pushboolean(L, false);
+	return 1;
+}
+
 static int not_dots(const struct dirent *entry)
 {
 	return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
@@ -621,6 +634,7 @@ int luaopen_core_fs(lua_State *L)
 		{ "stat", fs_stat },
 		{ "sweep", fs_sweep },
 		{ "sync", fs_sync },
+		{ "test_write", fs_test_write },
 		{ "write", fs_write },
 		{ NULL, NULL },
 	};
