@@ -53,7 +53,7 @@ return {
 		about = "the specs of the C core under AddressSanitizer and UBSan",
 		needs = { deps = { "dns" }, python = { "moto" }, make = { "asan" } },
 		specs = { "core/starved", "core/sigv4", "core/dns", "core/task", "core/etcd", "core/http", "core/crypto",
-			"core/serve", "core/tls" },
+			"core/serve", "core/tls", "core/net" },
 	},
 	{
 		name = "maintenance",
@@ -67,7 +67,7 @@ return {
 	{
 		name = "incidents",
 		about = "faults of a node or a cluster, and the advice for them, on etcd 3.4 to 3.7",
-		needs = { go = ETCD },
+		needs = { deps = { "chaos", "volumes" }, go = ETCD },
 		sources = { "lua/report/", "lua/cli/diagnose/", "lua/supervisor/", "lua/operations/", "lua/etcd/storage/",
 			"lua/reconcile/observe/", "lua/restore/", "lua/history/", "lua/standing/", "lua/backup/", "src/gate/" },
 		specs = { "integration/incidents/", "integration/restore/first_advice", "integration/report/diagnosing",

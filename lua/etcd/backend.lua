@@ -12,6 +12,9 @@ local tasks = require "util.task"
 ---@field active_peers table<string, true>?  the members that it is connected to, by hexadecimal ID
 ---@field heartbeats_received number?  bytes, from all members
 ---@field sent table<string, number>  bytes, by the hexadecimal ID of the receiver
+---@field fsync {count: integer, mean: number, p99: number}?  of the WAL since etcd started, in seconds. `p99` is the
+---upper bound of its histogram bucket
+---@field leader_changes integer?  since etcd started
 ---@field timed_out boolean
 
 local backend = {}
@@ -48,6 +51,16 @@ local function peer_bytes(text, direction)
 	return bytes
 end
 
+local function histogram(text, name)
+	local count, sum = sample(text, name .. "_count"), tonumber((text or ""):match("\n" .. name .. "_sum (%S+)"))
+	if not count or count == 0 or not sum then return nil end
+	for bound, value in text:gmatch("\n" .. name .. '_bucket{le="([^"]+)"} (%S+)') do
+		if (tonumber(value) or 0) >= 0.99 * count then
+			return { count = count, mean = sum / count, p99 = tonumber(bound) or math.huge }
+		end
+	end
+end
+
 ---Reads each endpoint's /metrics. The status API has no quota before etcd 3.6, and none of the rest.
 ---@param via Via
 ---@return table<string, BackendMetrics>  by endpoint
@@ -61,6 +74,8 @@ function backend.metrics(via)
 			compactions = sample(text, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count"),
 			defragmenting = sample(text, "etcd_disk_defrag_inflight") == 1, timed_out = code == "timeout",
 			active_peers = active_peers(text), sent = peer_bytes(text, "sent"),
+			fsync = histogram(text, "etcd_disk_wal_fsync_duration_seconds"),
+			leader_changes = sample(text, "etcd_server_leader_changes_seen_total"),
 			heartbeats_received = peer_bytes(text, "received")["0"], -- they name no sender
 		}
 		return true

@@ -126,14 +126,13 @@ local function sought_elsewhere(f, probe)
 			.. "newest data"
 end
 
--- The other members work, and this machine's etcd runs without them: they cannot reach each other, or its log, a copy
--- of another time, has entries that theirs lack.
+-- The other members have quorum without this one. A stalled disk, a blocked link and a WAL from another time all look
+-- like that.
 local function apart(f, probe)
-	return plan.wait(("local etcd is running but has not yet connected to cluster %s, which has quorum"):format(
-		plan.hex(probe.cluster_id)), {
-			advice = ("the cause is unknown: check etcd's log for peer connection errors, and that no firewall blocks the "
-				.. "peer port. If this disk was restored from a volume snapshot%s (and only then), stop the service, move "
-				.. "%s/member away and start the service")
+	return plan.wait(("local etcd is running but not healthy, although cluster %s has quorum"):format(
+		plan.hex(probe.cluster_id)), { symptom = true,
+			advice = ("the cause is unknown: read etcd's log. If this disk was restored from a volume snapshot%s (and only "
+				.. "then), stop the service, move %s/member away and start the service")
 				:format(f.data_dir.state == "hidden" and ", or its member was removed" or "", f.data_dir.path or "DATA_DIR") })
 end
 

@@ -26,6 +26,7 @@ local advice = {}
 local MAX_NAMES = 5
 
 advice.RESUME = "run `etcd-bootstrap resume`"
+advice.READ_LOG = "the cause is unknown: read the service's log on this node"
 
 ---Joins the first few names, in sorted order.
 ---@param list string[]

@@ -73,12 +73,41 @@ function attribution.repeats_advice(problem)
 	return contains(problem.detail, problem.advice)
 end
 
----Returns a job's message without a last clause that advises `diagnose` on this node.
+---Returns a supervisor's message without a last clause that advises `diagnose` on this node, or nil if that is all.
 ---@param text string?  from a supervisor of any release
 ---@return string?
 function attribution.without_referral(text)
-	local rest, clause = (text or ""):match "^(.+)[;.] ([^;.]*etcd%-bootstrap diagnose[^;.]*)$"
-	return rest and not clause:find "diagnose`? on " and rest or text
+	local rest, clause = ("; " .. (text or "")):match "^(.*)[;.] ([^;.]*etcd%-bootstrap diagnose[^;.]*)$"
+	if not rest or clause:find "diagnose`? on " and not clause:find " on this node" then return text end
+	return rest ~= "" and rest:sub(3) or nil
+end
+
+local CONDITIONS = tables.set "Also If Once Only Otherwise To Unless"
+
+---Splits advice into steps. A sentence begins a step only if it has its own condition, so that no step is separated from
+---its precondition or its warning.
+---@param text string
+---@return string[]
+function attribution.steps(text)
+	local steps, from = {}, 1
+	for stop, word in text:gmatch "()%. (%u%l+)" do
+		local step = text:sub(from, stop - 1)
+		local is_quoted = select(2, step:gsub("`", "")) % 2 == 1 or select(2, step:gsub('"', "")) % 2 == 1
+		if CONDITIONS[word] and not is_quoted then steps[#steps + 1], from = step, stop + 2 end
+	end
+	steps[#steps + 1] = text:sub(from)
+	return steps
+end
+
+---Replaces each command that a text tells the operator to run.
+---@param text string
+---@param replace fun(command: string): string?  returns nil to keep it
+---@return string
+function attribution.replace_commands(text, replace)
+	return (text:gsub("()`([^`]*)`", function(at, quoted)
+		local is_command = quoted:find "^etcd%-bootstrap " or text:sub(1, at - 1):find "%f[%a][Rr]un $"
+		return is_command and replace(quoted) or nil
+	end))
 end
 
 ---Returns the commands that a text advises without naming the policy, which a script does not know.

@@ -16,6 +16,8 @@
 ---@field prevents_start boolean?  a running etcd would not come back after a restart; see restart_check.lua
 ---@field commands_only boolean?  a supervisor does not report it, so it has no metric and no alert
 ---@field escalates boolean?  it may be behind any other problem, so it is critical beside a critical one
+---@field leads boolean?  data is at stake, so `diagnose` advises on it before any failed test
+---@field symptom boolean?  its advice only says where to look, so `diagnose` leaves that out if a test finds a cause
 ---@field in_tables boolean?  the tables of `status` already show its detail
 ---@field variants table<string, table>?  cases that replace some of these fields, with the private code CAUSE/VARIANT
 ---@field cause string  the public code; set by causes.get
@@ -63,7 +65,7 @@ causes.TABLE = {
 	["cannot-restart"] = {
 		meaning = "The local etcd is running, but a WAL segment or another file that its next start needs is missing.",
 		runbook = "runbooks/damaged-data.md#a-running-member-could-not-restart", severity = "critical",
-		prevents_start = true, explains = { "refused", "wal-doubtful" },
+		prevents_start = true, leads = true, explains = { "refused", "wal-doubtful" },
 	},
 	["certificate-expiring"] = {
 		meaning = "A certificate of this node expires soon.",
@@ -87,7 +89,7 @@ causes.TABLE = {
 	},
 	["data-diverged"] = {
 		meaning = "The members hold different data at the same revision; if that lasts, its own alert is critical.",
-		runbook = "runbooks/damaged-data.md", severity = "warning", subject = "cluster",
+		runbook = "runbooks/damaged-data.md", severity = "warning", subject = "cluster", leads = true,
 		explains = MAINTENANCE_WAITS,
 		variants = { exit = { logged = false, explains = all(LOCAL_MEMBER_DOWN, { "etcd-down", "not-ready/starting" }) } },
 	},
@@ -108,7 +110,7 @@ causes.TABLE = {
 	},
 	["foreign-cluster"] = {
 		meaning = "The cluster that responds has another `etcd.token`, or is known only from the state directory.",
-		runbook = "guides/cluster-identity.md#a-neighbours-cluster", severity = "critical", logged = false,
+		runbook = "guides/cluster-identity.md#a-neighbours-cluster", severity = "critical", logged = false, leads = true,
 		explains = WRONG_CLUSTER,
 	},
 	["host-unresolved"] = {
@@ -155,15 +157,17 @@ causes.TABLE = {
 	},
 	["no-quorum"] = {
 		meaning = "This node sees no quorum in its cluster.",
-		runbook = "runbooks/quorum-lost.md", severity = "critical", subject = "cluster", logged = false,
+		runbook = "runbooks/quorum-lost.md", severity = "critical", subject = "cluster", logged = false, leads = true,
 		explains = all(CLUSTER_UNUSABLE, PEERS_MISSING),
-		variants = { ["local"] = { explains = all(CLUSTER_UNUSABLE, PEERS_MISSING, { "not-started" }) } }, -- a single node
+		variants = { -- a single node
+			["local"] = { leads = false, explains = all(CLUSTER_UNUSABLE, PEERS_MISSING, { "not-started" }) },
+		},
 	},
 	["not-ready"] = {
 		meaning = "The local etcd is not a voter with quorum.",
 		runbook = NODE, severity = "warning", logged = false,
 		explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE),
-		variants = { hung = {}, starting = {}, waiting = {}, peers = {} }, -- peers: it waits only for other nodes
+		variants = { hung = { symptom = true }, starting = {}, waiting = {}, peers = {} }, -- peers: only for other nodes
 	},
 	["not-started"] = {
 		meaning = "Nothing prevents etcd from starting on this node, but it is not running.",
@@ -176,7 +180,7 @@ causes.TABLE = {
 	},
 	["peer-stopped"] = {
 		meaning = "Another node has stopped etcd on an order to restore or recover the cluster.",
-		runbook = "guides/restore.md", severity = "critical", commands_only = true,
+		runbook = "guides/restore.md", severity = "critical", commands_only = true, leads = true,
 		explains = ANY_WAIT,
 	},
 	["peer-url-stale"] = {
@@ -228,13 +232,13 @@ causes.TABLE = {
 	},
 	["restore-unfinished"] = {
 		meaning = "A backup has been restored on too few nodes, and the others still need it.",
-		runbook = "guides/restore.md#an-unfinished-restore", severity = "critical", subject = "cluster",
+		runbook = "guides/restore.md#an-unfinished-restore", severity = "critical", subject = "cluster", leads = true,
 		explains = all(ANY_WAIT, CLUSTER_UNUSABLE,
 			{ "no-quorum", "member-down", "too-few-voters", "not-ready/starting", "not-started" }),
 	},
 	["split-brain"] = {
 		meaning = "A second cluster serves beside this node's, or the backup store shows that one has served.",
-		runbook = "runbooks/split-brain.md", severity = "critical", subject = "cluster", logged = false,
+		runbook = "runbooks/split-brain.md", severity = "critical", subject = "cluster", logged = false, leads = true,
 		explains = all(WRONG_CLUSTER, { "member-down", "learner-stuck", "too-few-voters", "member-unlisted" }),
 		variants = { stored = { explains = { "job-failed/fork" } } }, -- only the backup store shows it
 	},
@@ -248,7 +252,7 @@ causes.TABLE = {
 	},
 	["supervisor-unresponsive"] = {
 		meaning = "The supervisor is running, but a request for its `/status` times out.",
-		runbook = HOST, severity = "warning", commands_only = true,
+		runbook = HOST, severity = "warning", commands_only = true, symptom = true,
 	},
 	["too-few-voters"] = {
 		meaning = "The cluster has fewer voters than desired.",
@@ -263,6 +267,7 @@ causes.TABLE = {
 	["writes-discarded"] = {
 		meaning = "The local etcd reports that it is healthy, but ignores new writes.",
 		runbook = "runbooks/quorum-lost.md#writes-hang-but-etcd-reports-healthy", severity = "critical", logged = false,
+		leads = true,
 		explains = LOCAL_MEMBER_DOWN,
 	},
 }

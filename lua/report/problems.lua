@@ -7,7 +7,7 @@ local attribution = require "report.attribution"
 local causes = require "report.causes"
 local tables = require "util.tables"
 
----@class Problem  Its severity, subject and `expected` begin as its cause declares them.
+---@class Problem  Its severity, subject, `expected`, `symptom` and `leads` begin as its cause declares them.
 ---@field cause string  the public code, such as "member-down"
 ---@field code string  the same, or a variant such as "member-down/local"
 ---@field severity Severity
@@ -18,6 +18,8 @@ local tables = require "util.tables"
 ---@field expected boolean?
 ---@field prevents_start boolean?  this instance does, although its cause does not declare that
 ---@field transient boolean?  it is expected, and the time that other problems have lasted does not count for it
+---@field symptom boolean?
+---@field leads boolean?
 ---@field key string?  identifies the fault in the log, if its detail varies
 ---@field peers table<string, true>?  the peer URLs of the nodes whose failure it explains
 
@@ -73,7 +75,8 @@ local function detect(s)
 		local declared = causes.get(code) or error(("report/causes.lua does not declare %s"):format(code), 2)
 		if type(detail) ~= "string" then error(("the problem %s has no detail"):format(code), 2) end
 		table.insert(s.found, { cause = declared.cause, code = code, severity = declared.severity,
-			subject = declared.subject, expected = declared.expected, detail = detail, advice = advice or nil })
+			subject = declared.subject, expected = declared.expected, leads = declared.leads, symptom = declared.symptom,
+			detail = detail, advice = advice or nil })
 		return s.found[#s.found]
 	end
 	local detectors, errors = tables.copy(s.detectors or {}), tables.copy(s.host.errors or {})

@@ -36,4 +36,12 @@ function duration.format(seconds)
 	return seconds >= 60 and seconds // 60 .. "m" or math.max(0, seconds) .. "s"
 end
 
+---Formats a measured time: "0.41 ms", "35 ms", "1.2 s".
+---@param seconds number
+---@return string
+function duration.measured(seconds)
+	if seconds >= 0.9995 then return ("%.1f s"):format(seconds) end
+	return (seconds < 0.000995 and "%.2f ms" or seconds < 0.00995 and "%.1f ms" or "%.0f ms"):format(seconds * 1e3)
+end
+
 return duration

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local net = require "core.net"
+local tables = require "util.tables"
 
 ---@class Socket
 ---@field host string
@@ -47,16 +48,21 @@ local function scan(visit)
 	end
 end
 
----Returns the listeners at which connections wait to be accepted. Listeners come first in the table, so the number of
----connections does not affect the cost.
+---Returns the listeners. They come first in the table, so the number of connections does not affect the cost.
 ---@return Socket[]
-function sockets.backlogged()
+function sockets.listeners()
 	local found = {}
 	scan(function(socket)
-		if socket.listens and socket.queued > 0 then table.insert(found, socket) end
+		if socket.listens then table.insert(found, socket) end
 		return not socket.listens
 	end)
 	return found
+end
+
+---Returns the listeners at which connections wait to be accepted.
+---@return Socket[]
+function sockets.backlogged()
+	return tables.filter(sockets.listeners(), function(socket) return socket.queued > 0 end)
 end
 
 ---Returns whether a listener receives the connections to an address.
@@ -85,7 +91,18 @@ end
 local function holds(process, listener)
 	for fd = 3, STARTUP_FILES do
 		local stat = fs.stat(("%s/fd/%d"):format(process, fd), { follow = true })
-		if stat and stat.inode == listener.inode then return true end
+		if stat and stat.type == "other" and stat.inode == listener.inode then return true end
+	end
+end
+
+---Returns a listener's process and the name of its program, if this user can see it.
+---@param listener Socket
+---@param part string  of that name. With "", this examines every process's files, and may block on a network mount
+---@return integer? pid, string? name
+function sockets.owner(listener, part)
+	for _, pid in ipairs(fs.list "/proc" or {}) do
+		local name = pid:find "^%d+$" and (fs.read(("/proc/%s/comm"):format(pid)) or ""):match "[^\n]+"
+		if name and name:find(part, 1, true) and holds("/proc/" .. pid, listener) then return tonumber(pid, 10), name end
 	end
 end
 
@@ -94,13 +111,9 @@ end
 ---@param name string  a part of the program's name
 ---@return integer?
 function sockets.file_limit(listener, name)
-	for _, pid in ipairs(fs.list "/proc" or {}) do
-		local process = pid:find "^%d+$" and "/proc/" .. pid
-		if process and (fs.read(process .. "/comm") or ""):find(name, 1, true) and holds(process, listener) then
-			-- external text: Linux
-			return math.tointeger(tonumber((fs.read(process .. "/limits") or ""):match "Max open files +(%d+)"))
-		end
-	end
+	local pid = sockets.owner(listener, name)
+	local limits = pid and fs.read(("/proc/%d/limits"):format(pid)) or ""
+	return math.tointeger(tonumber(limits:match "Max open files +(%d+)")) -- external text: Linux
 end
 
 return sockets

@@ -95,7 +95,7 @@ describe("finish", function()
 
 	it("says that its cluster works without this machine's etcd, and what may keep them apart", function()
 		local plan = finish.decide(seen({ a = "no-quorum", b = "quorum", c = "quorum" }, ABC))
-		assert.same({ "wait", "local etcd is running but has not yet connected to cluster 64, which has quorum" }, { plan.action, plan.reason })
+		assert.same({ "wait", "local etcd is running but not healthy, although cluster 64 has quorum" }, { plan.action, plan.reason })
 		assert.matches("volume snapshot (and only then), stop the service, move DATA_DIR/member away", plan.advice, 1, true)
 	end)
 

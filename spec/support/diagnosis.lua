@@ -7,9 +7,12 @@
 --   default_policy  the path of the default policy, if that is another
 --   http        JSON responses by URL. A serving etcd also reports its status, and all else refuses the connection
 --   json        pass --json
+--   measured    by test module, what replaces its measurements, which by default agree with the probes
 --   files       the contents of further files, by their path in the data directory
 -- SPDX-License-Identifier: MIT
 local bolt = require "spec.support.bolt"
+local check = require "util.check"
+local checks = require "cli.diagnose.checks"
 local etcdutl = require "restore.etcdutl"
 local fresh = require "spec.support.fresh"
 local fs = require "core.fs"
@@ -28,7 +31,7 @@ local wal_log = require "spec.support.wal_log"
 
 local diagnosis = {}
 
-local OWN_OPTIONS = tables.set "host supervisor policy default_policy http json files"
+local OWN_OPTIONS = tables.set "host supervisor policy default_policy http json files measured"
 local APPLIED, REVISION = 10, 7
 
 local function overlay(defaults, given)
@@ -82,15 +85,56 @@ local function responder(f, responses)
 	end
 end
 
+local ERRORS = { refused = "Connection refused", timeout = "Connection timed out" }
+
+-- Connections end as the probe's have. Of the rest, `lost` time out. They take `seconds`, and the clock is `ahead`.
+local function peer_like(probe, given)
+	local code = probe.verdict == "refused" and "refused" or probe.peer_connect_error
+		or probe.verdict == "unknown" and not probe.cluster_id and probe.code
+	local outcome = ({ refused = "refused", timeout = "dropped", dns = "broken", tls = "broken" })[code] or "responded"
+	local ahead, seconds = given.ahead or 0, given.seconds or 0.002
+	local peer = { name = probe.name, url = probe.peer_url, samples = {}, unresolved = code == "dns" and probe.why or nil,
+		request = { outcome = outcome, seconds = seconds,
+			offset = outcome == "responded" and { least = ahead - 0.1, most = ahead + 0.9 } or nil } }
+	for i = 1, peer.unresolved and 0 or 20 do
+		local failure = i <= (given.lost or 0) and "timeout" or ERRORS[code] and code
+		peer.samples[i] = failure and { code = failure, error = ERRORS[failure] } or { seconds = seconds }
+	end
+	return peer
+end
+
+local function measurements(f, given)
+	local measured = {
+		service = overlay({ suspended = {} }, given.service),
+		program = given.program or { path = "/usr/bin/etcd", version = "3.4.23" },
+		disk = { overlay({ path = "/var/lib/etcd", mount = "/var/lib/etcd", bytes = f.host.full and 0 or 8e9, inodes = 500000,
+			seconds = 0.003 }, given.disk), blocked = given.blocked },
+		port = {}, peer = {},
+		etcd = { metrics = f.me.running and { fsync = { count = 90, mean = 0.0031, p99 = 0.008 }, leader_changes = 1 } },
+	}
+	for i, kind in ipairs { "peer", "client" } do
+		measured.port[i] = overlay({ url = f.me[kind .. "_urls"][1], kind = kind, listens = f.me.running ~= nil, queued = 0,
+			outcome = f.me.running and "responded" or "refused", seconds = 0.001 }, (given.port or {})[kind])
+	end
+	for _, key in ipairs(check.sorted(f.probes)) do
+		local probe = f.probes[key]
+		if probe.peer_url ~= f.me.peer_urls[1] then
+			table.insert(measured.peer, peer_like(probe, (given.peer or {})[key] or {}))
+			measured.peer[#measured.peer].gone = (tables.find(f.inventory and f.inventory.instances, "id", key) or {}).state == "dead"
+		end
+	end
+	return measured
+end
+
 local function replace(target, key, value)
 	local original = target[key]
 	target[key] = value
 	return setmetatable({}, { __close = function() target[key] = original end })
 end
 
----Returns the text that `diagnose` prints, and its problems.
+---Returns the text that `diagnose` prints, its problems, and all its findings.
 function diagnosis.run(situation)
-	local root, f, text, problems = scratch.new { in_memory = true }, facts_of(situation), "", nil
+	local root, f, text, found = scratch.new { in_memory = true }, facts_of(situation), "", nil
 	local _ <close> = setmetatable({}, { __close = function() root:remove() end })
 	if f.data_dir.state == "member" then write_member(root) end
 	for path, content in pairs(situation.files or {}) do root:write("var/lib/etcd/" .. path, content) end
@@ -101,14 +145,15 @@ function diagnosis.run(situation)
 	function run.clock() return f.clock end
 	local command = fresh("cli.commands.diagnose", { ["cli.survey"] = function() return run, f, {}, 0 end })
 	local _ <close> = replace(http, "request", responder(f, situation.http))
+	local _ <close> = replace(checks, "measure", function() return measurements(f, situation.measured or {}) end)
 	local _ <close> = replace(takeover, "offered", function() return (f.supervisor or {}).running end)
 	local _ <close> = replace(policy_file, "default", function() return situation.default_policy or policy.path end)
 	local _ <close> = replace(rebuild, "tools", function() return "etcd" end)
 	local _ <close> = replace(etcdutl, "find", function() return "etcdutl" end)
 	local _ <close> = replace(io, "stdout", { write = function(_, more) text = text .. more end })
 	command(policy, { json = situation.json, overrides = {},
-		observers = { { diagnosed = function(found) problems = found.problems end } } })
-	return text:gsub(root.dir:gsub("%p", "%%%0"), ""), problems
+		observers = { { diagnosed = function(all) found = all end } } })
+	return text:gsub(root.dir:gsub("%p", "%%%0"), ""), found.problems, found
 end
 
 return diagnosis

@@ -176,9 +176,10 @@ end
 ---(waits) A process has one network.
 ---@param root string  a directory for its files
 ---@param range string  the first three bytes of the addresses if there are no namespaces
+---@param options {private: boolean}?  whether this process has its own namespaces; by default, if runner.lua says so
 ---@return ChaosNetwork
-function network.new(root, range)
-	local private = os.getenv "CHAOS_PRIVATE" == "1"
+function network.new(root, range, options)
+	local private = options and options.private or os.getenv "CHAOS_PRIVATE" == "1"
 	if private then
 		-- A bridge takes the lowest MAC address of its ports unless it has its own, which would leave ARP entries stale.
 		sh "ip link set lo up; ip link add br0 address 02:00:00:00:00:01 up type bridge; ip addr add 10.77.255.254/16 dev br0"

@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local attribution = require "report.attribution"
 local installer = require "etcd.storage.installer"
+local checks = require "cli.diagnose.checks"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
@@ -18,6 +19,7 @@ local recommendation = require "cli.diagnose.recommendation"
 local sample_output = require "launch.sample_output"
 local shell = require "util.shell"
 local standing = require "standing.standing"
+local steps = require "cli.diagnose.steps"
 local supervised = require "reconcile.supervised"
 local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
@@ -66,30 +68,6 @@ local function own_detector(run)
 	end
 end
 
--- Returns whether this node's data would start, and every node exists but shows no sign of a running service.
-local function is_stopped_everywhere(f, d)
-	return d.lost and d.turn.action == "start" and not d.damaged and not f.data_dir.locked
-		and not (d.supervisor or {}).running and not (f.host or {}).unit
-		and not tables.any(f.probes, function(probe) return probe.verdict ~= "refused" or probe.incomplete end)
-		and not tables.find(f.inventory and f.inventory.instances, "state", "dead")
-end
-
--- The lines under "what to do", of which there is at least one.
-local function advice(f, d)
-	local lines = {}
-	for i, problem in ipairs(d.problems) do lines[i] = problems.line(problem) end
-	if is_stopped_everywhere(f, d) then
-		table.insert(lines, 1, "start the service on every node: this node still has its data, and starting loses nothing")
-	end
-	if d.problems[1] and d.problems[1].severity ~= "notice" or tables.find(d.problems, "cause", "not-started") then
-		return lines
-	end
-	table.insert(lines, 1, d.after and d.after.action == "start" and "nothing: etcd on this node is healthy"
-		or d.supervisor and d.supervisor.running and not f.me.running and "wait: the supervisor is about to start etcd"
-		or "nothing: no problem is visible from this node")
-	return lines
-end
-
 -- Plans and gate rules do not know the policy, so their commands would load the default one.
 local function policy_note(policy, d)
 	local arguments, path = command_line(policy, "COMMAND"), shell.word(policy.path)
@@ -132,7 +110,9 @@ function diagnose.examine(run, turn, registered)
 	d.problems = problems.of { facts = f, turn = turn, after = d.after, lost = d.lost, damaged = d.damaged, host = f.host,
 		supervisor = d.supervisor, diagnosing = true, error = not recommended and tostring(raised) or nil,
 		detectors = { own_detector(run) } }
-	d.advice = advice(f, d)
+	local causes
+	d.checks, causes = checks.judge(run.replay and {} or checks.measure(run, f), run.policy, d)
+	d.advice, d.steps, d.nothing = steps.of(d, causes)
 	d.policy_note = policy_note(run.policy, d)
 	return d
 end

@@ -6,6 +6,8 @@ local installer = require "etcd.storage.installer"
 local overview = require "report.status"
 local recovery_report = require "cli.recovery_report"
 local report = require "report.plan"
+local steps = require "cli.diagnose.steps"
+local tables = require "util.tables"
 local terminal = require "util.terminal"
 
 local diagnosis = {}
@@ -105,20 +107,20 @@ local function list_commands(lines, d, otherwise, command)
 	table.insert(lines, "    " .. printable(command))
 end
 
-local function recommend_recovery(lines, d)
+local function recommend_recovery(lines, d, number)
 	local condition, best = "only if most members have lost their data for good, ", d.survivors[1]
 	if d.moved then condition = "only if most members cannot return to their registered peer URLs with their data, " end
 	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
 	local node = d.step and d.step.node or best and not d.survivors[2] and best.name
 	if d.step and d.step.tied then node = ("the node with the newest WAL (on %s if all are equal)"):format(node) end
-	table.insert(lines, ("\n%srun the command below on %s. It rebuilds the cluster from that node's data. Without --yes, "
-		.. "it only shows what may be lost"):format(condition,
+	table.insert(lines, ("\n%d. %srun the command below on %s. It rebuilds the cluster from that node's data. Without "
+		.. "--yes, it only shows what may be lost"):format(number, condition,
 		node and printable(node) or "the node with the highest WAL term and index"))
 	local command = d.recover or "etcd-bootstrap recover POLICY" -- older recordings lack it
 	list_commands(lines, d, "make sure that they stay down, and run", command)
 end
 
-local function recommend_restore(lines, d)
+local function recommend_restore(lines, d, number)
 	local reason = d.repeats_rollback and "This restore repeats the rollback that the backup store records"
 		or not d.survivors[1] and "No reachable node has data to recover from"
 		or d.damaged and not d.survivors[2] and "This node's data is damaged, and no other survivor is reachable"
@@ -126,22 +128,22 @@ local function recommend_restore(lines, d)
 		or d.corrupt and "A CORRUPT alarm names the only reachable survivor"
 		or "No reachable survivor has usable data"
 	local each_node = "stop the service on all nodes, run the command below on each, and start the service again"
-	table.insert(lines, ("\n%s. If the other members have lost their data for good, %s"):format(reason,
+	table.insert(lines, ("\n%d. %s. If the other members have lost their data for good, %s"):format(number, reason,
 		d.cluster_command and "run the command below on this node. Without --yes, it only shows what would be lost"
 			or each_node))
 	list_commands(lines, d, each_node, d.restore_command)
 end
 
-local function recommend(lines, d)
+local function recommend(lines, d, number)
 	local step = d.step or { kind = d.restore_command and "restore" }
 	if d.risk then table.insert(lines, "\n" .. printable(d.risk)) end
 	if step.refusal then
 		table.insert(lines, "\n" .. printable(("No %s can run yet%s: %s"):format(step.kind,
 			step.node and step.node ~= d.facts.me.name and " on " .. step.node or "", step.refusal)))
 	elseif step.kind == "restore" then
-		recommend_restore(lines, d)
+		recommend_restore(lines, d, number)
 	else
-		recommend_recovery(lines, d)
+		recommend_recovery(lines, d, number)
 	end
 end
 
@@ -151,7 +153,6 @@ end
 
 local function describe_supervisor(say, status)
 	local exit = status.last_exit
-	say("service", status.running and "the supervisor is in state " .. status.state or "no supervisor is running")
 	if exit then say("exit", ("%s: %s"):format(os.date("!%Y-%m-%dT%H:%M:%SZ", exit.at), exit.reason)) end
 	for _, job in ipairs(status.jobs) do
 		local text = job.condition == "failed" and job.error or job.detail
@@ -177,25 +178,36 @@ local function tell_disk(say, d)
 	for _, text in ipairs(told_journal(f.journal)) do say("history", text) end
 end
 
-local function tell_plan(lines, d)
+local function list_checks(lines, d, refer)
+	local rows = { { "TEST", "RESULT", "MEASUREMENT" } }
+	for _, check in ipairs(d.checks or {}) do -- a recording from before 0.8.0 has none
+		table.insert(rows, { table.concat({ check.name, check.subject and report.clean(check.subject) }, " "), check.result,
+			report.clean(refer(check.detail)) })
+	end
+	if rows[2] then table.insert(lines, table.concat(terminal.columns(rows), "\n") .. "\n") end
+end
+
+local function tell_plan(lines, d, refer)
 	local proposed = not d.turn.amendments and d.turn.plan or d.turn.proposed or {}
 	local is_built_in = proposed.row or proposed.action ~= d.turn.plan.action or d.facts.policy_error
 	local custom = is_built_in and "" or " (chosen by the policy's decide function)"
 	table.insert(lines, ("what `etcd-bootstrap run` would do now%s:"):format(custom))
-	for _, text in ipairs(report.telling(d.turn)) do table.insert(lines, "  " .. text) end
+	for _, text in ipairs(report.telling(d.turn)) do table.insert(lines, "  " .. refer(text)) end
 	if not d.after then return end
 	table.insert(lines, "what `etcd-bootstrap finish` would do now:")
-	for _, text in ipairs(report.telling { plan = d.after }) do table.insert(lines, "  " .. text) end
+	for _, text in ipairs(report.telling { plan = d.after }) do table.insert(lines, "  " .. refer(text)) end
 end
 
 ---@return string
 function diagnosis.text(d)
-	local lines = {}
-	tell_disk(function(label, text) table.insert(lines, ("%-8s %s"):format(label, printable(text))) end, d)
+	local lines, numbered, refer = {}, steps.number(d.steps or advice_of(d))
+	tell_disk(function(label, text) table.insert(lines, ("%-8s %s"):format(label, printable(refer(text)))) end, d)
 	table.insert(lines, "\n" .. overview.text(d.facts, d.registered))
-	tell_plan(lines, d)
+	list_checks(lines, d, refer)
+	tell_plan(lines, d, refer)
 	table.insert(lines, "\nwhat to do:")
-	for _, text in ipairs(advice_of(d)) do table.insert(lines, "  " .. printable(text)) end
+	if d.nothing then table.insert(lines, "  " .. printable(d.nothing)) end
+	for _, text in ipairs(numbered) do table.insert(lines, "  " .. printable(text)) end
 	if d.policy_note then table.insert(lines, "  " .. printable(d.policy_note)) end
 	if d.lost then
 		table.insert(lines, ("\nsurviving members of cluster %s%s:"):format(hex(d.lost.id),
@@ -203,7 +215,7 @@ function diagnosis.text(d)
 		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one, d))) end
 		if not d.survivors[1] then table.insert(lines, "  none") end
 		if d.store_problem then table.insert(lines, "a backup may be newer: " .. printable(d.store_problem)) end
-		recommend(lines, d)
+		recommend(lines, d, #numbered + 1)
 	end
 	return table.concat(lines, "\n") .. "\n"
 end
@@ -267,6 +279,15 @@ local function cleaned(texts)
 	return list
 end
 
+local function check_objects(d)
+	local list = json.list {}
+	for i, check in ipairs(d.checks or {}) do
+		list[i] = { name = check.name, subject = or_null(check.subject and report.clean(check.subject)),
+			result = check.result, detail = report.clean(check.detail) }
+	end
+	return list
+end
+
 ---@return string one line
 function diagnosis.json(d)
 	local o = overview.object(d.facts, d.registered, d.problems or {})
@@ -275,7 +296,9 @@ function diagnosis.json(d)
 	o.plan, o.row = report.plan_object(d.turn), or_null(d.turn.plan.row)
 	o.lost, o.survivors, o.restore = hex_or_null(d.lost and d.lost.id), survivor_objects(d), restore_object(d.restore)
 	o.recover, o.restore_command = or_null(d.recover), d.restore_command
-	o.cluster_command, o.supervise = d.cluster_command or d.cluster_attempt, d.supervisor
+	o.cluster_command, o.checks = d.cluster_command or d.cluster_attempt, check_objects(d)
+	o.supervise = d.supervisor and tables.copy(d.supervisor)
+	if o.supervise then o.supervise.problems = nil end -- they are part of the advice
 	o.command_risk = d.risk and report.clean(d.risk)
 	o.next_step = d.step and { command = d.step.command, first = d.step.first, node = d.step.node,
 		refusal = d.step.refusal and report.clean(d.step.refusal) }

@@ -52,16 +52,26 @@ local function query(policy)
 	local body = pick(response and json.decode(response.body), { supervise = "table", problems = "table" })
 	if not body.supervise or body.supervise.state_dir ~= policy.state_dir then return nil, code end
 	body.supervise.quiet = body.problems and not body.problems[1] or nil
-	return body.supervise
+	return body.supervise, nil, body.problems
+end
+
+local function validate_problems(list)
+	local problems = {}
+	for _, entry in ipairs(list) do
+		local one = pick(entry, { cause = "string", severity = "string", detail = "string", advice = "string" })
+		problems[#problems + 1] = one.cause and one.severity and one.detail and one or nil
+	end
+	return problems
 end
 
 ---(waits) Returns the report from keep.listen, which works with a full disk too, or else from the state directory.
 ---@param run Run
 ---@return SupervisorStatus?
 function supervisor.read(run)
-	local object, code = query(run.policy)
+	local object, code, problems = query(run.policy)
 	local status = validate(object, true) or validate(run.state:recall "supervise", takeover.offered(run.policy.state_dir))
 	if status and status.running and code == "timeout" then status.unresponsive = true end
+	if status and problems then status.problems = validate_problems(problems) end
 	return status
 end
 

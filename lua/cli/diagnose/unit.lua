@@ -1,4 +1,5 @@
--- Asks systemd why the unit of this node's etcd has failed. Without a supervisor, nothing else sees etcd exit.
+-- Asks systemd about the unit of this node's etcd, and why it has failed. Without a supervisor, nothing else sees etcd
+-- exit.
 -- SPDX-License-Identifier: MIT
 local definitions = require "cli.definitions"
 local exit_reasons = require "supervisor.exit_reasons"
@@ -13,6 +14,13 @@ local tables = require "util.tables"
 ---@field exit {class: string, reason: string}?  of etcd, if the journal has its output
 ---@field error string?  otherwise etcd's last error, which may be from an earlier start
 
+---@class Unit
+---@field name string
+---@field state string  systemd's ActiveState, or "masked" if it is also stopped, or "frozen"
+---@field started boolean  since the boot
+---@field argv string[]  of its ExecStart=
+---@field properties table<string, string>
+
 local unit = {}
 
 local TIMEOUT = 3 -- seconds
@@ -20,7 +28,9 @@ local START_TIME = 60e6 -- microseconds; an etcd that ran for longer has accepte
 local EXITED = "1" -- CLD_EXITED in ExecMainCode; the higher codes stand for signals
 local PROPERTIES = "Id,User,Result,NRestarts,SubState,InvocationID,FragmentPath,EnvironmentFiles,ExecStartPre,"
 	.. "ExecStart,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic,ExecMainExitTimestampMonotonic,"
-	.. "InactiveExitTimestampMonotonic"
+	.. "InactiveExitTimestampMonotonic,ActiveState,LoadState,FreezerState,ProtectHome,ProtectSystem,PrivateTmp,"
+	.. "InaccessiblePaths,ReadOnlyPaths,ReadWritePaths,BindPaths,BindReadOnlyPaths,StateDirectory"
+local PACKAGED = "etcd-bootstrap.service" -- systemd lists a disabled or masked unit only if it is named
 
 local function output(...)
 	local result = proc.run { timeout = TIMEOUT, ... }
@@ -41,16 +51,33 @@ local function belongs_to(policy, properties) -- external text: systemctl
 	return (not path or path == definitions.DEFAULT_POLICY) and not properties:find "%.lua%s"
 end
 
--- Returns the properties of the policy's unit that was started last.
+-- Returns the properties of the policy's unit that was started last, or else of one that has not been started.
 local function find(policy)
-	local found, latest = nil, 0
-	for block in (output("systemctl", "show", "--all", "--property", PROPERTIES, "*.service") .. "\n"):gmatch "(.-\n)\n" do
+	local found, latest = nil, -1
+	local text = fs.stat "/run/systemd/system"
+		and output("systemctl", "show", "--all", "--property", PROPERTIES, "*.service", PACKAGED) or ""
+	for block in (text .. "\n"):gmatch "(.-\n)\n" do
 		local one = {}
 		for key, value in block:gmatch "(%w+)=([^\n]*)" do one[key] = value end
 		local started = number(one.InactiveExitTimestampMonotonic)
-		if one.Id and started > latest and belongs_to(policy, block) then found, latest = one, started end
+		local masked = one.Id == PACKAGED and one.LoadState == "masked" and policy.path == definitions.DEFAULT_POLICY
+		if one.Id and started > latest and (masked or belongs_to(policy, block)) then found, latest = one, started end
 	end
 	return found
+end
+
+---(waits) Returns the policy's unit, or nil if systemd shows none.
+---@param policy Policy
+---@return Unit?
+function unit.of(policy)
+	local found, argv = find(policy), {}
+	if not found then return nil end
+	for word in ((found.ExecStart or ""):match "argv%[%]=(.-) ; " or ""):gmatch "%S+" do table.insert(argv, word) end
+	argv[1] = (found.ExecStart or ""):match "path=(.-) ; " or argv[1]
+	local stopped = found.ActiveState == "inactive" or found.ActiveState == "failed"
+	return { name = found.Id, argv = argv, properties = found, started = number(found.InactiveExitTimestampMonotonic) > 0,
+		state = found.FreezerState == "frozen" and "frozen" or stopped and found.LoadState == "masked" and "masked"
+			or found.ActiveState or "unknown" }
 end
 
 -- Returns the last lines that match, without those that begin with this program's name.
@@ -80,7 +107,7 @@ end
 ---@param policy Policy
 ---@return FailedUnit?
 function unit.failed(policy)
-	local found = fs.stat "/run/systemd/system" and find(policy)
+	local found = find(policy)
 	local retrying = found and found.SubState == "start-pre" and number(found.NRestarts) > 0
 	if not found or found.Result == "success" and not retrying then return nil end
 	local exit = not retrying and read_exit(policy, found) or nil

@@ -30,7 +30,8 @@ function data.detect(s, add)
 			local serves = cluster.quorum or health.of(f).quorum
 			local remedy = alarm.alarm == "CORRUPT" and cluster.disputed and DISPUTED_ALARM or alarms.remedy(cluster, alarm)
 			add("alarm", alarms.line(cluster, alarm),
-				serves and remedy or "the alarm can be cleared only after the cluster has regained quorum")
+				serves and remedy or "the alarm can be cleared only after the cluster has regained quorum").leads =
+				alarm.alarm == "CORRUPT"
 		end
 	end
 	for _, line in ipairs(divergence.lines(f)) do add("data-diverged", line) end

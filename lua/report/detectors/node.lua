@@ -50,6 +50,7 @@ local function add_plan(s, step, add, code)
 	local problem = add(step.action == "wait" and code_of_wait(s.facts, step) or code or "not-ready", step.reason,
 		step.advice)
 	problem.because = because ~= "paused" and because or nil -- the pause names only the jobs that wait for it
+	problem.symptom = step.symptom
 	return problem
 end
 
@@ -156,7 +157,7 @@ end
 
 local function add_hung(s, f, add)
 	local problem = add("not-ready/hung", node.HUNG,
-		"read the service's log" .. (s.host.damage and "" or ". Unless etcd is still starting, restart the service"))
+		advice.READ_LOG .. (s.host.damage and "" or ". Unless etcd is still starting, restart the service"))
 	problem.expected = s.supervisor.state == "start"
 	if health.is_single_node(f) then problem.severity = "critical" end
 end

@@ -81,6 +81,7 @@ local function stopped_members(found)
 	return others and advice.names(found.stopped) or "the stopped members"
 end
 
+-- Like quorum_advice, this also returns whether the cause is unknown.
 local function advise_return(f, found, count)
 	if found.stopped[1] and count == 1 then
 		return "Start etcd on that node; no restore is needed while the node still has its data"
@@ -96,7 +97,7 @@ local function advise_return(f, found, count)
 	elseif found.unresolved[1] then
 		return advice.resolve(f, found.unresolved)
 	elseif found.starting[1] and not found.unreachable[1] then
-		return ("Read the service's log on %s to see why etcd does not serve"):format(advice.names(found.starting))
+		return ("The cause is unknown: read the service's log on %s"):format(advice.names(found.starting)), true
 	end
 	return ("Check that the unreachable nodes and their etcd are running, then the network and the firewall between the "
 		.. "nodes; %s"):format(NO_RESTORE)
@@ -113,11 +114,12 @@ local function quorum_advice(s, cluster, count, found)
 		return advise_recovery(s, found)
 	elseif #found.running >= majority then
 		return (f.electing and "retry in a few seconds: the cluster may be electing a leader. If this persists, read"
-			or "Enough voters are running. Read") .. " etcd's log on each of them for disk and peer connection errors"
+			or "Enough voters are running, and the cause is unknown: read") .. " etcd's log on each of them", true
 	elseif s.diagnosing and f.electing and found.stopped[1] then -- it had no time to outlast an election
 		return ("Start etcd on %s. If it is already starting there, retry in a few seconds"):format(stopped_members(found))
 	end
-	return advise_return(f, found, count) .. (s.diagnosing and "" or ASK_DIAGNOSE)
+	local text, unknown = advise_return(f, found, count)
+	return text .. (s.diagnosing and "" or ASK_DIAGNOSE), unknown
 end
 
 local function of_lost_quorum(s, cluster, add)
@@ -135,7 +137,9 @@ local function of_lost_quorum(s, cluster, add)
 		if group[2][1] then table.insert(parts, ("%s: %s"):format(group[1], advice.names(group[2]))) end
 	end
 	local code = count <= 1 and health.is_single_node(s.facts) and "no-quorum/local" or "no-quorum"
-	local problem = add(code, table.concat(parts, "; "), quorum_advice(s, cluster, count, found))
+	local step, unknown = quorum_advice(s, cluster, count, found)
+	local problem = add(code, table.concat(parts, "; "), step)
+	problem.symptom = unknown
 	problem.expected = #found.running >= clusters.majority(count) or not tables.find(voters, "started", true)
 end
 

@@ -14,6 +14,7 @@ local attribution = require "report.attribution"
 ---@field last_exit {class: string, reason: string, at: integer, recovered: boolean?, crash_loop: boolean?}?
 ---@field unresponsive boolean?  its /status timed out, so this is the last report that it saved
 ---@field quiet boolean?  it has just responded, with an empty list of problems
+---@field problems {cause: string, severity: string, detail: string, advice: string?}[]?  that its /status lists
 ---@field jobs JobReport[]
 ---@field denied Denial[]?
 ---@field deleted string[]?  the paths with which it started etcd, and that no longer exist

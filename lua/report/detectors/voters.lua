@@ -33,14 +33,15 @@ local function advise_repair(s, down)
 		table.insert(state == "unresolved" and unresolved or others, plan.who(status.member))
 		if state == "stopped" and instance and instance.state == "live" then table.insert(stopped, instance.id) end
 	end
+	local may_be_lost = #tables.filter(down, responds) < #down
 	local steps = { unresolved[1] and advice.resolve(f, unresolved) }
 	if others[1] then
 		local start = stopped[1] and ("start the service on %s if it is stopped. Otherwise "):format(advice.names(stopped))
 		local text = others[2] and "%sfind out why %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes"
 			or "%sfind out why %s is unhealthy: run `etcd-bootstrap diagnose` on its node"
-		table.insert(steps, text:format(start or "", advice.names(others)))
+		local unknown = s.diagnosing and not may_be_lost and "the cause is unknown here, so "
+		table.insert(steps, text:format(start or unknown or "", advice.names(others)))
 	end
-	local may_be_lost = #tables.filter(down, responds) < #down
 	return table.concat(steps, ". Also, ") .. (may_be_lost and ". " .. members.REPLACE or "")
 end
 
@@ -101,9 +102,11 @@ local function has_listed_cause(s, probe)
 		or tables.any(s.found, function(problem) return problem.peers and problem.peers[probe.peer_url] end)
 end
 
-local function local_advice(s)
+local function add_local(s, add, code, detail)
 	local started = s.facts.me.running or s.facts.data_dir.locked or (s.supervisor or {}).running
-	return started and "read the service's log on this node for etcd's errors" or advice.start_here(s)
+	local problem = add(code, detail, started and advice.READ_LOG or advice.start_here(s))
+	problem.symptom = started and true or nil
+	return problem
 end
 
 local function of_voters(s, state, add)
@@ -112,7 +115,7 @@ local function of_voters(s, state, add)
 	if not unexplained[1] then return end
 	local others = tables.filter(unexplained, function(status) return not is_local(f, status.member) end)
 	local problem = others[1] and add("member-down", describe_voters(state), voter_advice(s, others))
-		or add("member-down/local", describe_voters(state), local_advice(s))
+		or add_local(s, add, "member-down/local", describe_voters(state))
 	problem.key = ""
 	for _, status in ipairs(state.down) do problem.key = ("%s %s"):format(problem.key, status.member.id) end
 	-- During a bootstrap, a voter may start between its own probe and the reading of the member list.
@@ -125,7 +128,7 @@ local function of_learner(s, add)
 	local detail, step, member = members.stuck_learner(s.facts)
 	if not detail then return end
 	if is_local(s.facts, member) then
-		add("learner-stuck/local", detail, local_advice(s))
+		add_local(s, add, "learner-stuck/local", detail)
 	else
 		add("learner-stuck", detail, step)
 	end

@@ -43,7 +43,7 @@ what `etcd-bootstrap run` would do now:
   wait: b is silent
 
 what to do:
-  start b
+  1. start b
 ]], diagnosis.text(found(nil, { me = build.with(build.facts("a", "a").me, { client_urls = { build.client "a" }, running = {} }) })))
 		local own = found()
 		own.turn.plan.row, own.facts.me = nil, { name = "a", peer_urls = {}, client_urls = {} }
@@ -82,7 +82,7 @@ surviving members of cluster ff, highest reported revision first:
   c: status unavailable: no answer. Run `etcd-bootstrap diagnose` on that node
   a: status unavailable: etcd is off; WAL: last index 5, term 1, commit index 0
 
-only if most members have lost their data for good, run the command below on the node with the highest WAL term and index. ]] .. [[
+2. only if most members have lost their data for good, run the command below on the node with the highest WAL term and index. ]] .. [[
 It rebuilds the cluster from that node's data. Without --yes, it only shows what may be lost
     etcd-bootstrap recover /p.lua
 ]])
@@ -101,9 +101,9 @@ It rebuilds the cluster from that node's data. Without --yes, it only shows what
 
 	it("has the cluster restored, whatever the disks hold, where an etcd keeps nothing of what is written", function()
 		local probes = { ["i-b"] = build.probe("b", "no-quorum") }
-		says(found(LOST, { probes = probes }), "\nonly if most members have lost their data for good, run the command")
+		says(found(LOST, { probes = probes }), "\n2. only if most members have lost their data for good, run the command")
 		probes["i-b"].passed_over = true
-		says(found(LOST, { probes = probes }), "\nrun the command below on the node")
+		says(found(LOST, { probes = probes }), "\n2. run the command below on the node")
 	end)
 
 	it("is the same for programs", function()

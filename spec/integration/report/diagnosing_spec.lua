@@ -214,7 +214,7 @@ describe("diagnosing", function()
 		local _, text
 		world.wait(function()
 			_, text = diagnose(w, "c")
-			return text:find("has not yet connected to cluster", 1, true)
+			return text:find("is running but not healthy, although cluster", 1, true)
 		end, 10, "c is told apart from the others", 0.5)
 		has(text, "If this disk was restored from a volume snapshot (and only then), stop the service, move " .. w.machines.c.data .. "/member away")
 		_, text = diagnose(w, "a")

@@ -154,6 +154,14 @@ local function inline_commands(text)
 		:gsub("(`(etcd%-bootstrap evict)`( on [%l ]+)%.[^.`]*)add `([^`]*)`", "%1run `%2 %4`%3"))
 end
 
+-- Returns one line for each problem, without numbers. A step that begins with a capitalized word continues the last one.
+local function join_steps(text)
+	local commands = {}
+	for number, step in ("\n" .. text):gmatch "\n  (%d+)%. ([^\n]*)" do commands[number] = step:match "`etcd%-bootstrap [^`]*`" end
+	return (("\n" .. text):gsub("the command of step (%d+)", commands):gsub("(%S)\n  %d+%. (%u%l)", "%1. %2")
+		:gsub("(\n *)%d+%. ", "%1"):sub(2))
+end
+
 ---Returns what the output of `diagnose` says to do before its recommended command.
 ---@param output string
 ---@return string?
@@ -167,7 +175,7 @@ end
 ---@param output string  whatever precedes "what to do:" is ignored
 ---@return Instruction[]
 function instructions.read(truth, me, output)
-	local steps, advice = {}, (output:match "what to do:\n(.*)" or ""):gsub(PREPARATION, "")
+	local steps, advice = {}, join_steps(output:match "what to do:\n(.*)" or ""):gsub(PREPARATION, "")
 	for line in inline_commands(advice):gmatch "[^\n]+" do
 		local recommends = not line:find "^ "
 		steps = lists.concat(steps,

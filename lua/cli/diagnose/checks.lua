@@ -1,0 +1,96 @@
+-- The tests of `diagnose`: what etcd needs, from the bottom up. Each module measures, and then judges without I/O.
+--
+-- A test that fails for a listed problem leaves the advice to that problem. A test adds a cause only for what it has
+-- seen itself, and steps.lua puts the two in order.
+-- SPDX-License-Identifier: MIT
+local task = require "util.task"
+local unit = require "cli.diagnose.unit"
+
+---@class Check  One line of the report.
+---@field name string
+---@field subject string?
+---@field result "ok"|"failed"|"not tested"
+---@field detail string  the measurement, or why there is none
+
+---@class FoundCause  A fault that a test has found.
+---@field stage "node"|"service"|"network"|"latent"  a fault of this node, a service that does not start etcd, a fault
+---between the nodes, or one that explains nothing that is wrong now
+---@field detail string
+---@field advice string?
+---@field replaces string[]?  the codes of problems whose advice would be wrong or repeat its own
+
+---@class CheckInput
+---@field run Run
+---@field facts SurveyFacts
+---@field timeout number  seconds, for one request or write
+---@field unit fun(): Unit?  (waits)
+
+---@class CheckView  What a module judges.
+---@field policy Policy
+---@field facts SurveyFacts
+---@field problems Problem[]
+---@field measured table<string, table>  by module
+---@field running boolean  the local etcd responds, or has its database open
+---@field standby boolean  this node is not to run etcd
+---@field ok fun(name: string, subject: string?, detail: string)
+---@field fail fun(name: string, subject: string?, detail: string)
+---@field skip fun(name: string, subject: string?, detail: string)
+---@field blame fun(cause: FoundCause)
+
+local checks = {}
+
+local TIMEOUT = 2.5 -- seconds
+local DEADLINE = 2.8 -- seconds, for all of them
+
+---@type {name: string, measure: (fun(input: CheckInput): table), judge: fun(measured: table, view: CheckView)}[]
+local MODULES = {
+	require "cli.diagnose.checks.service", require "cli.diagnose.checks.program", require "cli.diagnose.checks.disk",
+	require "cli.diagnose.checks.ports", require "cli.diagnose.checks.peers", (require "cli.diagnose.checks.member"),
+}
+
+---(waits) Measures side by side. Returns the results by module, and a message in place of one that has none.
+---@param run Run
+---@param f SurveyFacts
+---@return table<string, table|string>
+function checks.measure(run, f)
+	local lookup, measured = task.spawn(task.within, TIMEOUT, unit.of, run.policy), {}
+	local input = { run = run, facts = f, timeout = TIMEOUT, unit = function() return (lookup:join()) end }
+	task.map(MODULES, function(module)
+		local result, message, code = task.within(DEADLINE, module.measure, input)
+		measured[module.name] = result or code == "timeout" and "the test " .. message or "internal error: " .. message
+		return true
+	end)
+	lookup:cancel()
+	return measured
+end
+
+---Returns the lines of the report, and the causes that the tests have found, from the bottom up.
+---@param measured table<string, table|string>
+---@param policy Policy
+---@param d {facts: SurveyFacts, problems: Problem[], turn: Turn}
+---@return Check[], FoundCause[]
+function checks.judge(measured, policy, d)
+	local list, causes, f = {}, {}, d.facts
+	local function adder(result)
+		return function(name, subject, detail)
+			table.insert(list, { name = name, subject = subject, result = result, detail = detail })
+		end
+	end
+	local view = { policy = policy, facts = f, problems = d.problems, measured = {},
+		running = (f.me.running or f.data_dir.locked) and true or false, standby = d.turn.plan.action == "standby",
+		ok = adder "ok", fail = adder "failed", skip = adder "not tested",
+		blame = function(cause) table.insert(causes, cause) end }
+	for _, module in ipairs(MODULES) do
+		view.measured[module.name] = type(measured[module.name]) == "table" and measured[module.name] or {}
+	end
+	for _, module in ipairs(MODULES) do
+		local result = measured[module.name] or "the recording has no measurement"
+		local judged, message = true, nil
+		if type(result) == "table" then judged, message = pcall(module.judge, result, view) end
+		if not judged then result = "internal error: " .. tostring(message) end
+		if type(result) == "string" then view.skip(module.name, nil, result) end
+	end
+	return list, causes
+end
+
+return checks

@@ -1,0 +1,85 @@
+-- Tests the local etcd as a member: its leader, lag and alarms, and its own figures for fsync and leader changes.
+-- SPDX-License-Identifier: MIT
+local advice = require "report.advice"
+local backend = require "etcd.backend"
+local certificates = require "etcd.certificates"
+local clusters = require "facts.clusters"
+local duration = require "util.duration"
+local members = require "report.members"
+local plan = require "sdk.plan"
+local tables = require "util.tables"
+local task = require "util.task"
+
+---@class MemberMeasurement
+---@field metrics BackendMetrics?
+
+local member = { name = "etcd" }
+
+local function own_probe(f)
+	return clusters.probe_at(f, f.me.peer_urls[1]) or {}
+end
+
+---@param input CheckInput
+---@return MemberMeasurement
+function member.measure(input)
+	local url = input.facts.me.running and own_probe(input.facts).client_url
+	local via = { endpoints = { url }, api = "/v3", tls = certificates.for_clients(input.run.policy.etcd.tls) }
+	return { metrics = url and (task.within(input.timeout, backend.metrics, via) or {})[url] or nil }
+end
+
+local function judge_leader(cluster, probe, view)
+	local leader = cluster and clusters.find(cluster.members, probe.leader or cluster.leader)
+	local name = leader and (leader.name ~= "" and leader.name or plan.hex(leader.id))
+	if clusters.proves_quorum(probe) or probe.verdict == "learner" and probe.leader then
+		view.ok("etcd-leader", nil, not name and "local etcd has a leader" or leader.id == probe.member_id
+			and "local etcd is the leader" or "local etcd follows " .. name)
+	elseif clusters.is_etcd(probe) then
+		view.fail("etcd-leader", nil, name and ("%s is the leader, but local etcd is not healthy"):format(name)
+			or "local etcd is not healthy, and no leader is known")
+	else
+		view.skip("etcd-leader", nil, view.running and "local etcd cannot be queried" or "etcd is not running")
+	end
+end
+
+-- A healthy member has applied all that was committed at its probe, so its lag only shows the time between two probes.
+local function judge_lag(cluster, probe, view)
+	local status = cluster and tables.find(members.of(view.facts, cluster), "probe", probe) or {}
+	if not status.raft_lag then return view.skip("etcd-lag", nil, "local etcd reports no Raft index") end
+	local behind = status.raft_lag > 0 and probe.verdict == "no-quorum";
+	(behind and view.fail or view.ok)("etcd-lag", nil, ("%d %s behind"):format(status.raft_lag,
+		status.raft_lag == 1 and "entry" or "entries"))
+end
+
+local function judge_alarms(cluster, view)
+	local kinds = {}
+	for _, alarm in ipairs(cluster and cluster.alarms or {}) do
+		if not tables.contains(kinds, alarm.alarm) then table.insert(kinds, alarm.alarm) end
+	end
+	if kinds[1] then return view.fail("etcd-alarms", nil, advice.names(kinds)) end
+	if cluster and cluster.quorum then return view.ok("etcd-alarms", nil, "none") end
+	view.skip("etcd-alarms", nil, "no member with quorum responds")
+end
+
+local function judge_figures(metrics, view)
+	local fsync, reason = metrics.fsync, view.running and "etcd's /metrics does not show that" or "etcd is not running"
+	if fsync then
+		view.ok("etcd-fsync", nil, ("%s on average since etcd started%s"):format(duration.measured(fsync.mean),
+			fsync.p99 < math.huge and (", 99 %% within %s"):format(duration.measured(fsync.p99)) or ""))
+	else
+		view.skip("etcd-fsync", nil, reason)
+	end
+	if not metrics.leader_changes then return view.skip("etcd-leader-changes", nil, reason) end
+	view.ok("etcd-leader-changes", nil, ("%d since etcd started, counting the first election"):format(metrics.leader_changes))
+end
+
+---@param measured MemberMeasurement
+---@param view CheckView
+function member.judge(measured, view)
+	local cluster, probe = clusters.own(view.facts), own_probe(view.facts)
+	judge_leader(cluster, probe, view)
+	judge_lag(cluster, probe, view)
+	judge_alarms(cluster, view)
+	judge_figures(measured.metrics or {}, view)
+end
+
+return member

@@ -1,0 +1,227 @@
+-- Tests the way to each peer: several connections to its peer port, then TLS and the clock.
+-- SPDX-License-Identifier: MIT
+local net = require "core.net"
+local advice = require "report.advice"
+local certificates = require "etcd.certificates"
+local check = require "util.check"
+local clusters = require "facts.clusters"
+local connection = require "cli.diagnose.connection"
+local duration = require "util.duration"
+local liveness = require "facts.liveness"
+local report_tls = require "report.tls"
+local tables = require "util.tables"
+local task = require "util.task"
+
+---@class PeerMeasurement
+---@field name string
+---@field url string
+---@field gone boolean?  the provider lists no running instance for it
+---@field request Connection
+---@field samples {seconds: number?, error: string?, code: Code?}[]  of TCP handshakes
+---@field unresolved string?  why there are none
+
+local peers = { name = "peer" }
+
+local MAX_PEERS = 9
+local SAMPLES, SPACING = 40, 0.002 -- seconds
+local MIN_LOST = 3 -- so that the occasional loss on a working link is only a measurement
+local CONNECT_TIMEOUT = 0.9 -- seconds; Linux repeats a lost SYN after 1 s, which would hide the loss
+local MAX_OFFSET = 1 -- seconds, at which etcd warns too
+
+local LOOK = "`ip -s link`, `tc qdisc show` and `nft list ruleset` show the errors, the traffic shaping and the firewall"
+
+local function is_gone(f, member)
+	return f.inventory and not tables.any(liveness.instances_of(member, f.inventory), function(instance)
+		return instance.state ~= "dead"
+	end)
+end
+
+-- Returns the other members of this node's cluster, or else the other nodes that were probed.
+local function targets(f)
+	local list, cluster = {}, clusters.own(f)
+	for _, member in ipairs(cluster and cluster.members or {}) do
+		if member.peer_urls[1] and not advice.is_here(f, member) then
+			table.insert(list, { name = member.name ~= "" and member.name or member.instance or member.peer_urls[1],
+				url = member.peer_urls[1], gone = is_gone(f, member) })
+		end
+	end
+	for _, key in ipairs(cluster and cluster.members[1] and {} or check.sorted(f.probes)) do
+		local probe = f.probes[key]
+		if not tables.contains(f.me.peer_urls, probe.peer_url) then
+			table.insert(list, { name = probe.name or key, url = probe.peer_url })
+		end
+	end
+	table.sort(list, function(a, b) return a.name < b.name end)
+	return { table.unpack(list, 1, math.min(#list, MAX_PEERS)) }
+end
+
+local function sample(address, port)
+	local seconds, message, code = net.handshake(address, port, CONNECT_TIMEOUT)
+	return { address = address, seconds = seconds, error = message, code = code }
+end
+
+-- etcd tries every address of a host name, so one that works is enough.
+local function take_samples(peer)
+	local url, delays = assert(net.url(peer.url)), {}
+	local addresses, message = { net.address(url.host) and url.host or nil }, nil
+	if not addresses[1] then addresses, message = task.within(CONNECT_TIMEOUT / 2, net.resolve, url.host) end
+	peer.samples, peer.unresolved = {}, message
+	if not addresses then return true end
+	local tried = addresses[2] and task.map(addresses, function(address) return sample(address, url.port) end) or {}
+	local address = (tables.filter(tried, function(one) return one.seconds end)[1] or {}).address or addresses[1]
+	for i = 1, SAMPLES do delays[i] = i * SPACING end
+	peer.samples = assert(task.map(delays, function(delay)
+		task.sleep(delay)
+		return sample(address, url.port)
+	end))
+	return true
+end
+
+-- A wrong clock makes a certificate look expired, so the time is then read without verification.
+local function send_request(peer, tls, timeout)
+	peer.request = connection.try(peer.url, tls, timeout)
+	if peer.request.code == "tls" and tls.verify and peer.request.seconds < timeout / 2 then
+		peer.request.offset = connection.try(peer.url, { cert = tls.cert, key = tls.key, verify = false }, timeout / 2).offset
+	end
+	return true
+end
+
+---@param input CheckInput
+---@return PeerMeasurement[]
+function peers.measure(input)
+	local tls = certificates.for_peers(input.run.policy.etcd.tls)
+	return assert(task.map(targets(input.facts), function(peer)
+		assert(task.all(function() return take_samples(peer) end, function() return send_request(peer, tls, input.timeout) end))
+		return peer
+	end))
+end
+
+-- Returns the number of handshakes that succeeded, and a description of all.
+local function summarize(samples)
+	local times, errors, parts = {}, {}, {}
+	for _, one in ipairs(samples) do
+		if one.seconds then table.insert(times, one.seconds) else errors[one.error] = (errors[one.error] or 0) + 1 end
+	end
+	table.sort(times)
+	parts[1] = ("%d of %d connections succeeded"):format(#times, #samples) .. (times[1] and (" in %s (median), at most %s")
+		:format(duration.measured(times[(#times + 1) // 2]), duration.measured(times[#times])) or "")
+	for _, message in ipairs(check.sorted(errors)) do table.insert(parts, ("%d: %s"):format(errors[message], message)) end
+	return #times, table.concat(parts, "; ")
+end
+
+-- Returns what the connections show, and their description.
+local function classify(peer)
+	local request, connected, text = peer.request, summarize(peer.samples)
+	local refused = #tables.filter(peer.samples, function(one) return one.code == "refused" end)
+	local lost = #peer.samples - connected - refused
+	if connected == 0 and request.outcome == "responded" and refused == 0 then
+		return "works", "slow, with a response in " .. duration.measured(request.seconds)
+	elseif peer.unresolved then
+		return "unresolved", request.error or peer.unresolved
+	elseif lost >= MIN_LOST then
+		return (connected > 0 or refused >= MIN_LOST) and "lossy" or "unreachable", text
+	elseif connected == 0 then
+		return "refused", text
+	end
+	if request.outcome == "silent" then return "silent", ("%s; %s"):format(text, request.error) end
+	return "works", text
+end
+
+-- Returns the failure of a handshake. The probe has also examined the client port.
+local function tls_error(peer, f)
+	local failure = report_tls.failure(clusters.probe_at(f, peer.url) or {})
+	return failure and failure.why
+end
+
+local function judge_tls(peer, view)
+	local message = tls_error(peer, view.facts)
+	if message then
+		view.fail("peer-tls", peer.name, message)
+	elseif net.url(peer.url).scheme ~= "https" then
+		view.skip("peer-tls", peer.name, "the peer URL does not use TLS")
+	elseif peer.request.outcome == "responded" then
+		view.ok("peer-tls", peer.name, "handshake and response in " .. duration.measured(peer.request.seconds))
+	else
+		view.skip("peer-tls", peer.name, "no response")
+	end
+end
+
+-- Returns the least offset that fits the response, or nil if there was none.
+local function clock_offset(peer)
+	local offset = peer.request.offset
+	return offset and (offset.least > 0 and offset.least or math.min(offset.most, 0))
+end
+
+local function describe_offset(offset)
+	return ("%s %s"):format(duration.format(math.floor(math.abs(offset) + 0.5)), offset > 0 and "ahead of" or "behind")
+end
+
+local function judge_clock(peer, view, skewed)
+	local offset = clock_offset(peer)
+	if not offset then return view.skip("peer-clock", peer.name, "no response with a time") end
+	if math.abs(offset) <= MAX_OFFSET then
+		local bound = math.max(-peer.request.offset.least, peer.request.offset.most)
+		return view.ok("peer-clock", peer.name, ("within %d s of this node's"):format(math.ceil(bound)))
+	end
+	view.fail("peer-clock", peer.name, describe_offset(offset) .. " this node's")
+	table.insert(skewed, { name = peer.name, offset = offset, breaks_tls = tls_error(peer, view.facts) })
+end
+
+local function names_of(list)
+	local names = {}
+	for i, peer in ipairs(list) do names[i] = peer.name end
+	return advice.names(names)
+end
+
+-- Returns where to look for a fault that some peers show, and others do not.
+local function suspect(failing, working)
+	if working > 0 then return names_of(failing) end
+	return failing[2] and "this node" or "this node and on " .. failing[1].name
+end
+
+local function blame_links(by_kind, view)
+	local working = #by_kind.works + #by_kind.refused + #by_kind.silent
+	local lossy, unreachable = by_kind.lossy, by_kind.unreachable
+	if lossy[1] then
+		view.blame { stage = "network", replaces = { "port-filtered", "probe-failed" },
+			detail = ("the network loses packets between this node and %s%s"):format(names_of(lossy),
+				working > 0 and ", but not to its other peers" or ""),
+			advice = ("repair the network link on %s: %s"):format(suspect(lossy, working), LOOK) }
+	end
+	if not unreachable[1] then return end
+	view.blame { stage = "network",
+		detail = ("this node cannot connect to the peer port of %s"):format(names_of(unreachable)),
+		advice = ("make sure that %s %s up, and that TCP port %d is open between the nodes: check the routes and the "
+			.. "firewall on %s, and the security group"):format(names_of(unreachable), unreachable[2] and "are" or "is",
+			net.url(unreachable[1].url).port, suspect(unreachable, unreachable[2] and working or 0)) }
+end
+
+local function blame_clock(skewed, compared, view)
+	view.blame { stage = skewed[1].breaks_tls and math.abs(skewed[1].offset) > 60 and "node" or "latent",
+		detail = ("the clock of %s is %s this node's"):format(names_of(skewed), describe_offset(skewed[1].offset)),
+		advice = ("set the clock on %s, and keep it synchronized (`timedatectl set-ntp true`)")
+			:format(suspect(skewed, compared - #skewed)) }
+end
+
+local FAILS = tables.set "lossy refused silent unreachable unresolved"
+
+---@param measured PeerMeasurement[]
+---@param view CheckView
+function peers.judge(measured, view)
+	local by_kind, skewed, compared = { works = {}, lossy = {}, unreachable = {}, refused = {}, silent = {} }, {}, 0
+	if not measured[1] then return view.skip("peer", nil, "no other node is known") end
+	for _, peer in ipairs(measured) do
+		local kind, text = classify(peer)
+		local reported = kind == "unreachable"
+			and tables.any(view.problems, function(problem) return (problem.peers or {})[peer.url] end)
+		if by_kind[kind] and not peer.gone and not reported then table.insert(by_kind[kind], peer) end
+		(FAILS[kind] and view.fail or kind == "unknown" and view.skip or view.ok)("peer", peer.name, text)
+		judge_tls(peer, view)
+		judge_clock(peer, view, skewed)
+		compared = compared + (clock_offset(peer) and 1 or 0)
+	end
+	blame_links(by_kind, view)
+	if skewed[1] then blame_clock(skewed, compared, view) end
+end
+
+return peers

@@ -1,0 +1,145 @@
+-- Tests the service: its unit, its supervisor and their processes, and lists the supervisor's own problems.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local net = require "core.net"
+local advice = require "report.advice"
+local attribution = require "report.attribution"
+local causes = require "report.causes"
+local shell = require "util.shell"
+local sockets = require "util.sockets"
+local tables = require "util.tables"
+
+---@class ServiceMeasurement
+---@field unit Unit?
+---@field suspended {pid: integer, name: string}[]  the processes of the service that a signal has stopped
+
+local service = { name = "service" }
+
+-- The problems whose advice is to start the service, unless they are symptoms.
+local STOPPED = { "not-started", "member-down/local", "no-quorum/local", "learner-stuck/local", "too-few-voters/local" }
+
+-- Returns the process that listens at an address if it is one of ours, and stopped.
+local function suspended_at(listeners, to)
+	for _, listener in ipairs(to and listeners or {}) do
+		local pid, name
+		if sockets.serves(listener, to) then pid, name = sockets.owner(listener, "etcd") end
+		local stat = pid and fs.read(("/proc/%d/stat"):format(pid)) or ""
+		if stat:find "%) T [^)]*$" then return { pid = pid, name = name } end
+	end
+end
+
+---@param input CheckInput
+---@return ServiceMeasurement
+function service.measure(input)
+	local me, listen, listeners = input.facts.me, input.run.policy.keep.listen, sockets.listeners()
+	local peer, suspended = me.peer_urls[1] and net.url(me.peer_urls[1]), {}
+	suspended[1] = suspended_at(listeners, peer and { host = me.own or peer.host, port = peer.port })
+	if (input.facts.supervisor or {}).unresponsive and listen then
+		local own = suspended_at(listeners, { host = listen.address, port = listen.port })
+		if own and not tables.find(suspended, "pid", own.pid) then table.insert(suspended, own) end
+	end
+	-- The package's unit exists even if something else runs etcd.
+	local unit = input.unit()
+	return { unit = unit and (unit.started or input.facts.supervisor) and unit or nil, suspended = suspended }
+end
+
+local function describe(measured, view)
+	local status, parts = view.facts.supervisor or {}, {}
+	if measured.unit then parts[1] = ("%s is %s"):format(measured.unit.name, measured.unit.state) end
+	table.insert(parts, status.unresponsive and "the supervisor does not respond"
+		or status.running and "the supervisor is in state " .. status.state or "no supervisor is running")
+	table.insert(parts, view.standby and "this node is a standby"
+		or measured.suspended[1] and ("process %d is suspended"):format(measured.suspended[1].pid)
+		or view.running and "etcd is running" or "etcd is not running")
+	return table.concat(parts, "; ")
+end
+
+local function blame_suspension(measured, view)
+	local unit, names, pids = measured.unit or {}, {}, {}
+	for i, process in ipairs(measured.suspended) do
+		names[i], pids[i] = ("%s (process %d)"):format(process.name, process.pid), process.pid
+	end
+	if unit.state == "frozen" then
+		view.blame { stage = "node", detail = ("the unit %s is frozen"):format(unit.name),
+			advice = ("run `systemctl thaw %s`"):format(shell.word(unit.name)) }
+	elseif names[1] then
+		view.blame { stage = "node", detail = "a signal has suspended " .. table.concat(names, " and "),
+			advice = ("run `kill -CONT %s`"):format(table.concat(pids, " ")) }
+	end
+end
+
+-- Whether a start is the right step is for the problems to say. The unit only shows how, and that none has failed.
+local function blame_stopped_unit(unit, view)
+	local starts = tables.any(view.problems, function(problem)
+		return tables.contains(STOPPED, problem.code) and not problem.symptom
+	end)
+	local name = shell.word(unit.name)
+	if unit.state == "masked" then
+		view.blame { stage = starts and "service" or "latent", replaces = starts and STOPPED or nil,
+			detail = ("the unit %s is masked, so it cannot start"):format(unit.name),
+			advice = table.concat({ ("run `systemctl unmask %s`%s"):format(name, starts and ", and start the service" or ""),
+				advice.hidden_data(view.facts) }, ". ") }
+	elseif unit.state == "inactive" and starts and not view.facts.host.hand_over then
+		view.blame { stage = "service", replaces = STOPPED, detail = ("the unit %s is stopped"):format(unit.name),
+			advice = table.concat({ ("start the service with `systemctl start %s`"):format(name),
+				advice.hidden_data(view.facts) }, ". ") }
+	end
+end
+
+local function judge_state(measured, view)
+	local status, unit = view.facts.supervisor or {}, measured.unit or {}
+	local works = (view.running or view.standby) and not (measured.suspended[1] or unit.state == "frozen")
+		and not (status.running and (status.unresponsive or (status.last_exit or {}).crash_loop))
+	if not view.running and view.facts.host.unreadable then return view.skip("service", nil, view.facts.host.unreadable) end
+	(works and view.ok or view.fail)("service", nil, describe(measured, view))
+	blame_suspension(measured, view)
+	if unit.name and not view.running and not status.running then blame_stopped_unit(unit, view) end
+end
+
+-- Returns whether one of this command's problems is that of the supervisor, or explains it.
+local function is_covered(view, theirs)
+	return tables.any(view.problems, function(own)
+		return own.cause == theirs.cause or tables.any(causes.of(own).explains, function(code)
+			return code:match "^[^/]*" == theirs.cause
+		end)
+	end)
+end
+
+-- The supervisor has other rights, mounts and variables than this command, and only its view decides whether etcd
+-- starts. Beside a running etcd, its not-ready only repeats what the probes show.
+local function adopt(view, theirs)
+	local cause = { stage = "latent", detail = "the supervisor reports: " .. theirs.detail,
+		advice = attribution.without_referral(theirs.advice) }
+	if theirs.cause == "not-ready" and not view.running then
+		if tables.find(view.problems, "cause", "etcd-down") or tables.find(view.problems, "detail", theirs.detail) then
+			return
+		end
+		cause.stage, cause.replaces = "service", { "not-ready", "not-started" }
+	elseif is_covered(view, theirs) or theirs.cause == "not-ready" and view.problems[1] then
+		return
+	elseif theirs.severity == "critical" and (causes.get(theirs.cause) or {}).external then
+		cause.stage = "node"
+	end
+	view.blame(cause)
+end
+
+local function judge_problems(view)
+	local status, codes = view.facts.supervisor or {}, {}
+	if not status.running then return end
+	if not status.problems then return view.skip("supervisor", nil, "its /status is not available") end
+	for i, problem in ipairs(status.problems) do
+		codes[i] = problem.cause
+		adopt(view, problem)
+	end
+	local fails = tables.any(status.problems, function(problem) return problem.severity ~= "notice" end);
+	(fails and view.fail or view.ok)("supervisor", nil, "it lists " .. (codes[1] and advice.names(codes) or "no problem"))
+end
+
+---@param measured ServiceMeasurement
+---@param view CheckView
+function service.judge(measured, view)
+	judge_state(measured, view)
+	judge_problems(view)
+end
+
+return service

@@ -1,0 +1,143 @@
+-- Orders the problems and the causes that the tests have found into the numbered steps of `diagnose`. Pure.
+-- SPDX-License-Identifier: MIT
+local advice = require "report.advice"
+local attribution = require "report.attribution"
+local clusters = require "facts.clusters"
+local health = require "report.health"
+local problems = require "report.problems"
+local tables = require "util.tables"
+
+local steps = {}
+
+local START_ALL = "start the service on every node: this node still has its data, and starting loses nothing"
+
+-- Returns whether this node's data would start, and every node exists but shows no sign of a running service.
+local function is_stopped_everywhere(f, d)
+	return d.lost and d.turn.action == "start" and not d.damaged and not f.data_dir.locked
+		and not (d.supervisor or {}).running and not (f.host or {}).unit
+		and not tables.any(f.probes, function(probe) return probe.verdict ~= "refused" or probe.incomplete end)
+		and not tables.find(f.inventory and f.inventory.instances, "state", "dead")
+end
+
+-- Returns whether this node's data is damaged, stopped by an order, replaced, or no longer a member's.
+local function is_data_at_stake(f, d)
+	local data = f.data_dir
+	local departed = f.cluster and data.member_id and not clusters.listed(f.cluster, data.member_id)
+	return d.first_step or d.damaged or data.state == "damaged" or data.incomplete or departed
+		or f.successor or f.superseded_by or f.order or f.fork or f.twin
+end
+
+-- Returns how many of the first problems keep their place, because one of them is about the data.
+local function count_leading(d)
+	local count, at_stake = 0, is_data_at_stake(d.facts, d)
+	for i, problem in ipairs(d.problems) do
+		local leads = problem.leads or at_stake and problem.severity ~= "notice"
+		if leads and not problem.symptom then count = i end
+	end
+	return count
+end
+
+local function is_explained(problem, causes)
+	return tables.any(causes, function(cause)
+		return problem.symptom and cause.stage ~= "latent" or tables.contains(cause.replaces, problem.code)
+			or tables.contains(cause.replaces, problem.cause)
+	end)
+end
+
+-- A fault of this node explains why its service does not start etcd, and that explains what the network shows.
+local RANKS = { node = 1, service = 2, critical = 3, network = 4, warning = 5, latent = 6, notice = 7 }
+
+-- Returns the problems and the causes that are worth a step, in the order in which to take them.
+local function order(d, causes)
+	local leading, list, ranked = count_leading(d), {}, {}
+	for _, cause in ipairs(causes) do table.insert(ranked, { RANKS[cause.stage], cause }) end
+	for i, problem in ipairs(d.problems) do
+		if i <= leading then
+			table.insert(list, problem)
+		elseif not is_explained(problem, causes) then
+			table.insert(ranked, { RANKS[problem.severity], problem })
+		end
+	end
+	for rank = 1, RANKS.notice do
+		for _, entry in ipairs(ranked) do list[#list + 1] = entry[1] == rank and entry[2] or nil end
+	end
+	return list
+end
+
+-- For a report in which no problem or cause needs a step: returns a step after all, or else that there is none.
+local function conclude(f, d)
+	local failed, status = {}, d.supervisor or {}
+	for _, check in ipairs(d.checks) do
+		if check.result == "failed" and not tables.contains(failed, check.name) then table.insert(failed, check.name) end
+	end
+	if status.running and not f.me.running and d.turn.plan.action ~= "standby" then
+		return "wait: the supervisor is about to start etcd"
+	elseif failed[1] then
+		return ("the test%s %s failed; %s"):format(failed[2] and "s" or "", advice.names(failed), advice.READ_LOG)
+	elseif (status.problems or {})[1] then
+		return nil
+	end
+	return nil, d.after and d.after.action == "start" and "nothing: etcd on this node is healthy"
+		or "nothing: no problem is visible from this node"
+end
+
+-- The first step stays with the description of its problem.
+local function split(entry)
+	local parts = attribution.steps(entry.advice or entry.detail)
+	if entry.advice then
+		parts[1] = problems.line { detail = entry.detail, advice = parts[1] }
+	elseif parts[2] then
+		parts[1] = parts[1] .. ". " .. table.remove(parts, 2)
+	end
+	return parts
+end
+
+local function needs_step(entry)
+	return entry.severity ~= "notice" or entry.cause == "not-started"
+end
+
+---Returns the advice as one line for each problem or cause, and as steps, which include `d.first_step`. If there is
+---nothing to do, the third result says so, and is also the first of the lines.
+---@param d table  the findings, with their problems and checks
+---@param causes FoundCause[]
+---@return string[] lines, string[] steps, string? nothing
+function steps.of(d, causes)
+	local f, entries, first, nothing = d.facts, order(d, causes), nil, nil
+	if is_stopped_everywhere(f, d) and not (health.is_single_node(f) and tables.find(causes, "stage", "node")) then
+		first = START_ALL
+	elseif not d.first_step and not tables.any(entries, needs_step) then
+		first, nothing = conclude(f, d)
+	end
+	if first then table.insert(entries, 1, { detail = first }) end
+	local lines, list = { nothing }, d.first_step and split { detail = d.first_step } or {}
+	for _, entry in ipairs(entries) do
+		table.insert(lines, problems.line(entry))
+		for _, step in ipairs(split(entry)) do table.insert(list, step) end
+	end
+	return lines, list, nothing
+end
+
+---Numbers the steps, and leaves out those that repeat. A command that has been given is replaced by the number of its
+---step. The second result does the same to the rest of the report.
+---@param list string[]
+---@return string[], fun(text: string): string
+function steps.number(list)
+	local lines, seen, given = {}, {}, {}
+	local function reference(command)
+		return given[command] and ("the command of step %d"):format(given[command])
+	end
+	for _, step in ipairs(list) do
+		local number = not seen[step] and #lines + 1
+		seen[step] = true
+		if number then
+			lines[number] = ("%d. %s"):format(number, attribution.replace_commands(step, function(command)
+				local earlier = given[command] == number and "that command" or reference(command)
+				given[command] = given[command] or number
+				return earlier
+			end))
+		end
+	end
+	return lines, function(text) return attribution.replace_commands(text, reference) end
+end
+
+return steps

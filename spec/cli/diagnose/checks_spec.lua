@@ -1,0 +1,165 @@
+-- What the tests of `diagnose` conclude from their measurements, and which advice leads.
+-- SPDX-License-Identifier: MIT
+local diagnosis = require "spec.support.diagnosis"
+local json = require "core.json"
+local sandbox = require "cli.diagnose.sandbox"
+local steps = require "cli.diagnose.steps"
+local tables = require "util.tables"
+
+local STALLED = { seconds = false, code = "timeout", error = "a synced write of 4 KiB did not finish within 2.5 s" }
+local MISSING = { path = "/usr/bin/etcd", error = "the program /usr/bin/etcd was not found; install it" }
+local HIDDEN = { unit = "u.service", path = "/home/etcd", setting = "ProtectHome=yes", hidden = true, undo = "ProtectHome=no" }
+local APART = { a = "no-quorum" }
+
+local function unit(state) return { unit = { name = "u.service", state = state, started = true } } end
+
+local function listing(...)
+	local problems = {}
+	for i, one in ipairs { ... } do problems[i] = { cause = one[1], severity = one[2], detail = one[3], advice = one[4] } end
+	return problems
+end
+
+local function first_step(situation)
+	local text = diagnosis.run(situation)
+	return text:match "\nwhat to do:\n  ([^\n]*)", text
+end
+
+describe("the first step of diagnose", function()
+	for _, case in ipairs {
+		{ "is none on a healthy node", "^nothing: etcd on this node is healthy", {} },
+		{ "is none with a slow disk and a slow link", "^nothing",
+			{ measured = { disk = { seconds = 2.1 }, peer = { b = { seconds = 0.8 }, c = { seconds = 2, lost = 20 } } } } },
+		{ "is none for one lost connection", "^nothing", { measured = { peer = { b = { lost = 1 } } } } },
+		{ "is none if this user may not write", "^nothing", { measured = { disk = { seconds = false, code = "denied", error = "no" } } } },
+		{ "is none for a clock that is less than a second off", "^nothing", { measured = { peer = { b = { ahead = 0.9 } } } } },
+		{ "says that the cause is unknown if all tests pass", "^1%. local etcd is running but not healthy.*the cause is unknown",
+			{ answers = APART } },
+		{ "names a stalled disk", "^1%. the disk of /var/lib/etcd is stalled.*`fsfreeze %-%-unfreeze /var/lib/etcd`",
+			{ answers = APART, measured = { disk = STALLED } }, without = "cause is unknown" },
+		{ "names a stalled disk before the network", "^1%. the disk", { measured = { disk = STALLED, peer = { b = { lost = 7 } } } } },
+		{ "names a stalled disk if the voters run, but have no leader", "^1%. the disk",
+			{ answers = { a = "no-quorum", b = "no-quorum", c = "no-quorum" }, measured = { disk = STALLED } } },
+		{ "names a write error", "^1%. cannot write: Input/output error; check",
+			{ measured = { disk = { seconds = false, code = "io", error = "cannot write: Input/output error" } } } },
+		{ "blames this node for loss to every peer", "^1%. the network loses.*link on this node:",
+			{ measured = { peer = { b = { lost = 7 }, c = { lost = 6 } } } } },
+		{ "blames the one peer with loss", "^1%. the network loses.*link on c:", { measured = { peer = { c = { lost = 7 } } } } },
+		{ "blames both ends if there is no other peer", "link on this node and on b:",
+			{ members = { "a", "b" }, machines = { c = "gone" }, desired = 2, measured = { peer = { b = { lost = 7 } } } } },
+		{ "blames no network for a terminated instance", "^1%. only 2 of 3.*is gone", { machines = { c = "dead" } },
+			without = "firewall" },
+		{ "blames the clock that differs from the others", "^1%. the clock of c is 1h0m ahead of this node's; set the clock on c,",
+			{ measured = { peer = { c = { ahead = 3600 } } } } },
+		{ "starts a stopped member before it sets a clock", "^1%. only 2 of 3",
+			{ answers = { c = "refused" }, measured = { peer = { b = { ahead = 3600 } } } } },
+		{ "blames a firewall for a timeout at a listener", "^1%. a firewall on this node drops.*port 2379 ",
+			{ measured = { port = { client = { outcome = "dropped" } } } } },
+		{ "blames no firewall if the listener's queue is full", "^1%. the test port failed; the cause is unknown",
+			{ measured = { port = { client = { outcome = "dropped", queued = 4097 } } } } },
+		{ "blames no firewall for a port that does not respond", "^1%. the test port failed; the cause is unknown",
+			{ measured = { port = { client = { outcome = "silent" } } } } },
+		{ "names a missing program before the start", "^1%. the program.*\n  2%. the unit u.service is stopped.*systemctl start u",
+			{ disk = "member", measured = { program = MISSING, service = unit "inactive" } }, whole = true },
+		{ "names a frozen unit", "^1%. the unit u.service is frozen; run `systemctl thaw", { measured = { service = unit "frozen" } } },
+		{ "names a masked unit", "^1%. the unit u.service is masked.*systemctl unmask", { disk = "member", measured = { service = unit "masked" } } },
+		{ "starts no unit on damaged data", "^1%. .*damaged", { disk = "damaged", measured = { service = unit "inactive" } },
+			without = "systemctl start" },
+		{ "names the sandbox in place of a mode", "^1%. the unit u.service hides /home/etcd", { disk = "member",
+			host = { denied = { { path = "/home", wanted = "/home/etcd", user = "etcd", owner = "root", mode = "0000" } } },
+			measured = { blocked = HIDDEN } }, without = "give user" },
+		{ "blames no sandbox in which etcd runs", "^nothing", { measured = { blocked = HIDDEN } } },
+		{ "prefers the supervisor's reason to root's view", "^1%. the supervisor reports: cannot read /home/etcd$",
+			{ disk = "member", supervisor = { state = "boot", problems = listing { "not-ready", "warning", "cannot read /home/etcd",
+				"if this persists, run `etcd-bootstrap diagnose` on this node" } } }, without = "cause is unknown" },
+		{ "prefers a failed test to the supervisor's symptom", "^1%. the disk", { answers = APART, measured = { disk = STALLED },
+			supervisor = { problems = listing { "not-ready", "warning", "not healthy", "read the log" } } }, without = "read the log" },
+		{ "reports what only the supervisor lists, even with a newer code", "^1%. the supervisor reports: odd; mend it",
+			{ supervisor = { problems = listing { "from-the-future", "warning", "odd", "mend it" } } } },
+		{ "does not say `nothing` beside the supervisor's notice", "^1%. paused",
+			{ paused = true, supervisor = { problems = listing { "paused", "notice", "paused" } } }, without = "supervisor reports" },
+	} do
+		it(case[1], function()
+			local step, text = first_step(case[3])
+			assert.matches(case[2], case.whole and text:match "\nwhat to do:\n  (.*)" or step)
+			if case.without then assert.not_matches(case.without, text:match "\nwhat to do:\n(.*)") end
+		end)
+	end
+
+	for name, situation in pairs {
+		["lost quorum"] = { answers = { a = "no-quorum", b = "refused", c = "refused" } },
+		["a stopped cluster"] = { disk = "member", answers = { b = "refused", c = "refused" } },
+		["damaged data"] = { disk = "damaged" },
+		["discarded writes"] = { answers = { a = { verdict = "no-quorum", passed_over = 12 } } },
+		["a split brain"] = { answers = { c = { verdict = "quorum", cluster_id = "255" } } },
+	} do
+		it("stays that for " .. name .. ", whatever else fails", function()
+			local failing = tables.copy(situation)
+			failing.measured = { disk = STALLED, program = MISSING }
+			local step, text = first_step(failing)
+			assert.equal(first_step(situation), step)
+			assert.matches("\n  %d%. the disk of", text)
+		end)
+	end
+end)
+
+describe("diagnose --json", function()
+	it("has the tests, and otherwise changes only its advice if one fails", function()
+		local situation = { json = true, answers = APART, supervisor = { problems = {} } }
+		local before = json.decode((diagnosis.run(situation)))
+		situation.measured = { disk = STALLED }
+		local after = json.decode((diagnosis.run(situation)))
+		assert.same({ name = "disk-write", subject = "/var/lib/etcd", result = "failed", detail = STALLED.error },
+			tables.find(after.checks, "name", "disk-write"))
+		assert.matches("^the disk of", after.advice[1])
+		assert.is_nil(after.supervise.problems)
+		before.checks, before.advice, after.checks, after.advice = nil, nil, nil, nil
+		assert.same(before, after)
+	end)
+
+	it("has the other tests if one raises an error", function()
+		local checks = json.decode((diagnosis.run { json = true, measured = { port = { peer = { outcome = "?" } } } })).checks
+		assert.matches("^internal error", tables.find(checks, "result", "not tested").detail)
+		assert.equal("ok", tables.find(checks, "name", "etcd-leader").result)
+	end)
+end)
+
+describe("the steps of diagnose", function()
+	local function of(text)
+		return (select(2, steps.of({ facts = { data_dir = {} }, problems = { { severity = "warning", detail = "x", advice = text } } }, {})))
+	end
+
+	it("begin at a sentence with its own condition, and never inside a quotation", function()
+		assert.same({ "x; stop it. Then move it. That loses data", "Otherwise wait", "If that lasts, run `a. If b`" },
+			of "stop it. Then move it. That loses data. Otherwise wait. If that lasts, run `a. If b`")
+		assert.same({ 'x; it said "No. If so"' }, of 'it said "No. If so"')
+	end)
+
+	it("are numbered, and give no command twice", function()
+		local lines, refer = steps.number { "run `df -i`, and run `df -i` again", "set `a b`", "set `a b`",
+			"run `df -i` on c", "use `etcd-bootstrap resume`, and `a b`" }
+		assert.same({ "1. run `df -i`, and run that command again", "2. set `a b`", "3. run the command of step 1 on c",
+			"4. use `etcd-bootstrap resume`, and `a b`" }, lines)
+		assert.equal("wait for the command of step 4", refer "wait for `etcd-bootstrap resume`")
+	end)
+end)
+
+describe("a unit's sandbox", function()
+	for _, case in ipairs {
+		{ "/home/etcd", "read", { ProtectHome = "yes" }, "ProtectHome=yes" },
+		{ "/homework", "write", { ProtectHome = "yes" } },
+		{ "/home/etcd", "write", { ProtectHome = "tmpfs", BindPaths = "/srv/x:/home/etcd:rbind" } },
+		{ "/home/etcd", "read", { ProtectHome = "read-only" } },
+		{ "/var/tmp/etcd", "write", { PrivateTmp = "yes" }, "PrivateTmp=yes" },
+		{ "/etc/data", "write", { ProtectSystem = "full" }, "ProtectSystem=full" },
+		{ "/etc/data", "write", { ProtectSystem = "yes" } },
+		{ "/srv/etcd", "write", { ProtectSystem = "strict" }, "ProtectSystem=strict" },
+		{ "/srv/etcd", "write", { ProtectSystem = "strict", ReadWritePaths = "/opt -/srv" } },
+		{ "/var/lib/etcd", "write", { ProtectSystem = "strict", StateDirectory = "etcd etcd.state" } },
+		{ "/srv/etcd", "read", { InaccessiblePaths = "-/srv/", ReadWritePaths = "/srv/etcd" }, "InaccessiblePaths=-/srv/" },
+		{ "/srv/etcd", "write", { ProtectHome = "no", InaccessiblePaths = "", ReadOnlyPaths = "" } },
+	} do
+		it(("%s %s %s with %s"):format(case[4] and "prevents a" or "allows a", case[2], case[1], json.encode(case[3])), function()
+			assert.equal(case[4], (sandbox.blocks({ name = "u", properties = case[3] }, case[1], case[2]) or {}).setting)
+		end)
+	end
+end)
