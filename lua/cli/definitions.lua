@@ -19,6 +19,11 @@ local values = require "cli.values"
 ---@field synopsis? string  replaces the generated argument list
 ---@field example string
 
+---A heading of the help, the man page and the command reference.
+---@class cli.Group
+---@field title string
+---@field names string  of its commands, space-separated
+
 ---@class cli.Operand
 ---@field key string  field of cli.Options
 ---@field label string  as shown in the help
@@ -56,6 +61,17 @@ end
 local function script_names()
 	return check.sorted(require "config.shipped".names)
 end
+
+-- Every command must be in exactly one group.
+---@type cli.Group[]
+definitions.groups = {
+	{ title = "Start-up commands", names = "run finish supervise" },
+	{ title = "Policy and script commands", names = "init check render test simulate modules export lua" },
+	{ title = "Inspection commands", names = "status plan diagnose endpoints" },
+	{ title = "Maintenance commands", names = "leave evict pause resume restart reload defrag cert" },
+	{ title = "Backup and recovery commands", names = "backup restore recover repair" },
+	{ title = "Other commands", names = "version help" },
+}
 
 ---@type cli.Command[]
 definitions.commands = {
@@ -414,6 +430,16 @@ definitions.exit_statuses = {
 ---@return cli.Command?
 function definitions.command(name) return tables.find(definitions.commands, "name", name) end
 
+---@param group cli.Group
+---@return cli.Command[]
+function definitions.commands_of(group)
+	local commands = {}
+	for name in group.names:gmatch "%S+" do
+		commands[#commands + 1] = definitions.command(name) or error("definitions.groups names an unknown command: " .. name)
+	end
+	return commands
+end
+
 ---@param name string  without the leading dashes
 ---@param command? cli.Command
 ---@return cli.Option?
@@ -442,6 +468,22 @@ end
 function definitions.takes(command, name)
 	return tables.find(definitions.options_named(command.options), "name", name) ~= nil
 end
+
+-- Returns the commands in the order of the groups. Raises unless each is in exactly one.
+local function in_group_order()
+	local ordered, count = {}, {}
+	for _, group in ipairs(definitions.groups) do
+		for _, command in ipairs(definitions.commands_of(group)) do
+			ordered[#ordered + 1], count[command] = command, (count[command] or 0) + 1
+		end
+	end
+	for _, command in ipairs(definitions.commands) do
+		if count[command] ~= 1 then error(("definitions.groups must name the command %s once"):format(command.name)) end
+	end
+	return ordered
+end
+
+definitions.commands = in_group_order()
 
 -- The flags of policy keys are declared with their keys.
 for position, path in ipairs(check.sorted(schema.flagged)) do

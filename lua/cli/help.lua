@@ -22,8 +22,8 @@ local function wrap(text, prefix)
 	return prefix .. table.concat(lines, "\n" .. (" "):rep(#prefix)) .. "\n"
 end
 
-local function section(title, rows)
-	local width, lines = 0, {}
+local function section(title, rows, min_width)
+	local width, lines = min_width or 0, {}
 	for _, row in ipairs(rows) do width = math.max(width, #row[1]) end
 	for i, row in ipairs(rows) do lines[i] = wrap(row[2], "  " .. row[1] .. (" "):rep(width - #row[1] + 2)) end
 	return rows[1] and ("\n%s:\n%s"):format(title, table.concat(lines)) or ""
@@ -78,12 +78,22 @@ function help.command(command)
 		.. ("\nExample:\n  etcd-bootstrap %s\n"):format(command.example)
 end
 
+-- Returns a section for each group, with the summaries of all in one column.
+local function command_sections()
+	local width, sections = 0, {}
+	for _, command in ipairs(definitions.commands) do width = math.max(width, #command.name) end
+	for i, group in ipairs(definitions.groups) do
+		local rows = {}
+		for j, command in ipairs(definitions.commands_of(group)) do rows[j] = { command.name, command.summary } end
+		sections[i] = section(group.title, rows, width)
+	end
+	return table.concat(sections)
+end
+
 ---@return string
 function help.overview()
-	local commands = {}
-	for i, command in ipairs(definitions.commands) do commands[i] = { command.name, command.summary } end
 	return ("usage: etcd-bootstrap %s\n\n"):format(help.SYNOPSIS) .. wrap(help.POLICY)
-		.. section("Commands", commands)
+		.. command_sections()
 		.. section("Common options", help.option_rows(definitions.options_named(definitions.common)))
 		.. section("Exit status", definitions.exit_statuses)
 		.. "\nRun 'etcd-bootstrap help COMMAND' for a command's options and an example.\n"

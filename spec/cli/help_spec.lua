@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local arguments = require "cli.arguments"
 local definitions = require "cli.definitions"
+local fs = require "core.fs"
 local proc = require "core.proc"
 
 local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
@@ -17,6 +18,45 @@ local function matches(text, pattern)
 	for match in text:gmatch(pattern) do list[#list + 1] = match end
 	return list
 end
+
+-- Returns a page's headings that end in "commands", each followed by the commands below it.
+local function outline(text, heading_pattern, command_pattern)
+	local lines, inside = {}, false
+	for line in text:gmatch "[^\n]+" do
+		local heading, command = line:match(heading_pattern), line:match(command_pattern)
+		if heading then inside = heading:lower():find "commands$" ~= nil end
+		if inside and heading then lines[#lines + 1] = heading:lower() .. ":" end
+		if inside and command then lines[#lines] = lines[#lines] .. " " .. command end
+	end
+	return lines
+end
+
+describe("the groups of commands", function()
+	local declared = {}
+	for i, group in ipairs(definitions.groups) do declared[i] = group.title:lower() .. ": " .. group.names end
+
+	it("are the same in the help, the man page and the reference", function()
+		assert.same(declared, outline(run(BINARY, "--help"), "^(%u.*):$", "^  (%l+) "))
+		assert.same(declared, outline(assert(fs.read "tools/packaging/etcd-bootstrap.1"), "^%.Sh (.*)", "^%.Ss \\&(%l+)"))
+		assert.same(declared, outline(assert(fs.read "docs/reference/commands.md"), "^## (.*)", "^### (%l+)"))
+	end)
+
+	it("begin with run, and put the commands for scripts before those for operations", function()
+		local names = table.concat(matches(run(BINARY, "--help"), "\n  (%l+) "), " ")
+		assert.matches("^run .* check render test simulate modules export lua status ", names)
+	end)
+
+	for mistake, case in pairs {
+		["omit a command"] = { "version", "must name the command help once" },
+		["repeat a command"] = { "version help run", "must name the command run once" },
+		["name an unknown command"] = { "version help halp", "names an unknown command: halp" },
+	} do
+		it("keep the table from loading if they " .. mistake, function()
+			local source = assert(fs.read "lua/cli/definitions.lua"):gsub('"version help"', ("%q"):format(case[1]))
+			assert.error_matches(assert(load(source)), case[2])
+		end)
+	end
+end)
 
 describe("help", function()
 	it("lists every command", function()
@@ -49,6 +89,14 @@ end)
 describe("the generated files", function()
 	it("are up to date", function()
 		assert.equal("", run(BINARY, "lua", "tools/cli-docs/generate.lua", "--check"))
+	end)
+
+	it("include a reference with the example of every command", function()
+		local page = assert(fs.read "docs/reference/commands.md")
+		for _, command in ipairs(definitions.commands) do
+			local section = page:match("\n### " .. command.name .. "\n(.-)\n##")
+			assert.matches("`etcd-bootstrap " .. command.example .. "`", section, 1, true)
+		end
 	end)
 
 	it("include a man page that formats without warnings and has every command and option", function()

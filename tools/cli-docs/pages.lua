@@ -50,15 +50,18 @@ end
 
 -- Returns the sections that both formats share. An option of a single command is described with that command.
 local function body(format)
-	local parts = { format.text(help.POLICY), format.text(STREAMS), format.section "Commands" }
+	local parts = { format.text(help.POLICY), format.text(STREAMS) }
 	local function add(part) parts[#parts + 1] = part end
 	local shared = shared_options()
-	for _, command in ipairs(definitions.commands) do
-		local named, own = split(definitions.options_named(command.options, command), shared)
-		add(format.command(command.name, help.synopsis(command)))
-		add(format.text(help.purpose(command) .. (named[1] and " Takes " .. flags(named) .. "." or "")))
-		if own[1] then add(format.options(help.option_rows(own))) end
-		add(format.example("etcd-bootstrap " .. command.example))
+	for _, group in ipairs(definitions.groups) do
+		add(format.section(group.title))
+		for _, command in ipairs(definitions.commands_of(group)) do
+			local named, own = split(definitions.options_named(command.options, command), shared)
+			add(format.command(command.name, help.synopsis(command)))
+			add(format.text(help.purpose(command) .. (named[1] and " Takes " .. flags(named) .. "." or "")))
+			if own[1] then add(format.options(help.option_rows(own))) end
+			add(format.example("etcd-bootstrap " .. command.example))
+		end
 	end
 	add(format.section "Options")
 	local common = flags(definitions.options_named(definitions.common))
@@ -74,7 +77,7 @@ local markdown = {
 	section = function(title) return ("\n## %s\n"):format(title) end,
 	command = function(name, synopsis) return ("\n### %s\n\n`%s`\n"):format(name, synopsis) end,
 	text = function(text) return ("\n%s\n"):format(text) end,
-	example = function() return "" end, -- `help COMMAND` and the man page have the examples
+	example = function(line) return ("\nExample: `%s`\n"):format(line) end,
 }
 
 function markdown.options(rows)
@@ -92,7 +95,7 @@ end
 ---@return string
 function pages.markdown()
 	return ("<!-- %s -->\n# Command line\n\n    etcd-bootstrap %s\n"):format(GENERATED, help.SYNOPSIS)
-		.. markdown.text "`etcd-bootstrap help COMMAND` also shows an example." .. body(markdown)
+		.. body(markdown)
 end
 
 local function roff(text)

@@ -6,32 +6,32 @@ _etcd-bootstrap() {
 	local verb=$words[2] previous=$words[CURRENT-1] current=$words[CURRENT] offers kind
 	local -a described=(
 		'run:bootstrap or join the cluster, and write etcd'\''s configuration'
-		'supervise:run etcd as a child process and maintain the cluster'
 		'finish:promote the local learner and update DNS or load balancers'
+		'supervise:run etcd as a child process and maintain the cluster'
+		'init:print a production policy (configuration file) to start from'
+		'check:validate a policy file offline'
+		'render:print the etcd configuration for a sample node'
+		'test:run a policy'\''s unit tests with the Lua test runner busted'
+		'simulate:test a policy against random failures in a simulated cluster'
+		'modules:list the built-in Lua scripts and your overrides of them'
+		'export:copy a built-in script for editing'
+		'lua:run a Lua file, or open an interactive prompt'
 		'status:show members, instances, and DNS or load balancer entries'
 		'plan:show what the run command would do next, and why'
 		'diagnose:explain what is wrong and how to recover'
 		'endpoints:print the client URLs, or settings for etcdctl or kubeadm'
-		'pause:stop this node'\''s membership changes and maintenance'
-		'resume:let a paused node continue'
 		'leave:remove this node'\''s member from the cluster'
 		'evict:remove the members of dead nodes from the cluster'
-		'defrag:defragment every member and clear a NOSPACE alarm'
+		'pause:stop this node'\''s membership changes and maintenance'
+		'resume:let a paused node continue'
 		'restart:restart this node'\''s etcd when that is safe'
 		'reload:reload the supervisor'\''s policy, as a systemd unit'\''s ExecReload'
+		'defrag:defragment every member and clear a NOSPACE alarm'
+		'cert:create a CA, or a client or node certificate'
 		'backup:take, list, verify or export backups'
 		'restore:restore the cluster, this node or deleted keys from a backup'
 		'recover:create a new cluster from this node after quorum loss'
 		'repair:rebuild this node'\''s member from the other members'
-		'init:print a production policy (configuration file) to start from'
-		'cert:create a CA, or a client or node certificate'
-		'check:validate a policy file offline'
-		'render:print the etcd configuration for a sample node'
-		'modules:list the built-in Lua scripts and your overrides of them'
-		'export:copy a built-in script for editing'
-		'test:run a policy'\''s unit tests with the Lua test runner busted'
-		'simulate:test a policy against random failures in a simulated cluster'
-		'lua:run a Lua file, or open an interactive prompt'
 		'version:print the version'
 		'help:list the commands, or describe one'
 	)
@@ -79,39 +79,39 @@ _etcd-bootstrap() {
 	*,--log-level,*) offers='debug info warn error' kind='' ;;
 	*,--log-format,*) offers='text json journald' kind='' ;;
 	run,*,-*) offers='--timeout --output --no-exec --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
-	supervise,*,-*) offers='--timeout --output --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
 	finish,*,-*) offers='--timeout --gate --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	supervise,*,-*) offers='--timeout --output --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	init,*,-*) offers='--for --help' kind='' ;;
+	init,*) offers='aws azure consul digitalocean gcp hetzner kubernetes openstack srv static vsphere' kind='' ;;
+	check,*,-*) offers='--output --strict --set --path --log-level --log-format --help' kind='' ;;
+	render,*,-*) offers='--as --output --json --set --path --log-level --log-format --help' kind='' ;;
+	test,*,-*) offers='--path --help' kind='' ;;
+	simulate,*,-*) offers='--runs --seed --nodes --zones --within --override --json --set --path --log-level --log-format --help' kind='' ;;
+	modules,*,-*) offers='--luarc --busted --set --path --log-level --log-format --help' kind='' ;;
+	export,*,-*) offers='--help' kind='' ;;
+	export,*) offers='policies.cautious policies.rules.bootstrap policies.rules.certificate policies.rules.data policies.rules.defrag policies.rules.eviction policies.rules.join policies.rules.promotion policies.rules.repair policies.rules.resize policies.rules.restart_hung policies.rules.restore policies.rules.rollout policies.standby policies.steady providers.all_of providers.aws providers.aws.discovery providers.aws.roster providers.azure providers.command providers.consul providers.digitalocean providers.gcp providers.hetzner providers.kubernetes providers.linode providers.names providers.nomad providers.openstack providers.provider providers.srv providers.static providers.static.hostnames providers.vsphere registrars.aws.in_service registrars.aws.ingress registrars.cloud_dns registrars.hosts registrars.rfc2136 registrars.route53 registrars.target_group stores.azure_blob stores.azure_blob.credentials stores.azure_blob.request stores.common.objects stores.directory stores.file stores.gcs stores.s3 templates.docker templates.env templates.flags templates.json templates.shell templates.static-pod templates.systemd templates.systemd-unit templates.upstart templates.yaml' kind='' ;;
+	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	status,*,-*) offers='--json --timeout --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
 	plan,*,-*) offers='--explain --facts --json --timeout --output --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
 	diagnose,*,-*) offers='--json --timeout --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
 	endpoints,*,-*) offers='--format --timeout --set --path --log-level --log-format --help' kind='' ;;
-	pause,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
-	resume,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	leave,*,-*) offers='--timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
 	evict,*,-*) offers='--member --timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
-	defrag,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
+	pause,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
+	resume,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	restart,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	reload,*,-*) offers='--timeout --help' kind='' ;;
+	defrag,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
+	cert,*,-*) offers='--lifetime --renew --no-common-name --help' kind='' ;;
+	cert,*) offers='ca client node' kind='' ;;
 	backup,*,-*) offers='--list --verify --replay --changes --prefix --since --export --from --to-time --to-revision --to-index --allow-mismatch --etcd --json --timeout --set --path --log-level --log-format --help' kind='' ;;
 	restore,*,-*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	restore,*) offers='latest' kind='file' ;;
 	recover,*,-*) offers='--cluster --yes --rejoin --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	repair,*,-*) offers='--yes --timeout --override --set --path --log-level --log-format --help' kind='' ;;
-	init,*,-*) offers='--for --help' kind='' ;;
-	init,*) offers='aws azure consul digitalocean gcp hetzner kubernetes openstack srv static vsphere' kind='' ;;
-	cert,*,-*) offers='--lifetime --renew --no-common-name --help' kind='' ;;
-	cert,*) offers='ca client node' kind='' ;;
-	check,*,-*) offers='--output --strict --set --path --log-level --log-format --help' kind='' ;;
-	render,*,-*) offers='--as --output --json --set --path --log-level --log-format --help' kind='' ;;
-	modules,*,-*) offers='--luarc --busted --set --path --log-level --log-format --help' kind='' ;;
-	export,*,-*) offers='--help' kind='' ;;
-	export,*) offers='policies.cautious policies.rules.bootstrap policies.rules.certificate policies.rules.data policies.rules.defrag policies.rules.eviction policies.rules.join policies.rules.promotion policies.rules.repair policies.rules.resize policies.rules.restart_hung policies.rules.restore policies.rules.rollout policies.standby policies.steady providers.all_of providers.aws providers.aws.discovery providers.aws.roster providers.azure providers.command providers.consul providers.digitalocean providers.gcp providers.hetzner providers.kubernetes providers.linode providers.names providers.nomad providers.openstack providers.provider providers.srv providers.static providers.static.hostnames providers.vsphere registrars.aws.in_service registrars.aws.ingress registrars.cloud_dns registrars.hosts registrars.rfc2136 registrars.route53 registrars.target_group stores.azure_blob stores.azure_blob.credentials stores.azure_blob.request stores.common.objects stores.directory stores.file stores.gcs stores.s3 templates.docker templates.env templates.flags templates.json templates.shell templates.static-pod templates.systemd templates.systemd-unit templates.upstart templates.yaml' kind='' ;;
-	test,*,-*) offers='--path --help' kind='' ;;
-	simulate,*,-*) offers='--runs --seed --nodes --zones --within --override --json --set --path --log-level --log-format --help' kind='' ;;
-	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	version,*,-*) offers='--json --help' kind='' ;;
 	help,*,-*) offers='--help' kind='' ;;
-	help,*) offers='run supervise finish status plan diagnose endpoints pause resume leave evict defrag restart reload backup restore recover repair init cert check render modules export test simulate lua version help' kind='' ;;
+	help,*) offers='run finish supervise init check render test simulate modules export lua status plan diagnose endpoints leave evict pause resume restart reload defrag cert backup restore recover repair version help' kind='' ;;
 	*) offers='' kind='lua' ;;
 	esac
 	[[ -z $offers ]] || compadd -- ${=offers}
