@@ -153,6 +153,10 @@ template = {}
 ---@type core.xml
 xml = {}
 
+---@alias testing.Response string|{status: integer?, headers: table?, body: string?, delay: (number|string)?, cut: integer?}
+---@alias testing.Responder fun(request: table): testing.Response|testing.Response[]
+---@alias testing.Responses testing.Response|testing.Responder|(testing.Response|testing.Responder)[]
+
 ---@class testing              in specs alone, see docs/guides/testing.md
 ---@field load fun(path: string, o: {set: table?, args: string[]?, path: string[]?}?): table
 ---@field facts fun(words: Words): Facts
@@ -162,7 +166,7 @@ xml = {}
 ---@field replay fun(dir: string, policy: table?): Plan[]
 ---@field render fun(policy: table, as: string?): table<string, string>
 ---@field at fun(text: string): integer
----@field http fun(answers: table<string, any>): {calls: table[]}
+---@field http fun(answers: table<string, testing.Responses>): {calls: table[]}
 ---@field env fun(variables: table<string, string|false>)
 ---@field forget fun()
 testing = {}

@@ -39,20 +39,31 @@ local function listen()
 	error(("testing.http: cannot start the mock server: no free port on 127.0.0.1 from %d to %d"):format(FIRST, LAST), 0)
 end
 
--- Each answer of a list once, the last one again and again.
-local function next_answer(answers, key, calls)
-	local given = answers[key]
-	if given == nil then
+-- Returns the entry of a list for the nth call, of which the last one repeats. Any other value is returned as it is.
+local function nth(given, n)
+	if type(given) == "table" and given[1] ~= nil then return given[math.min(n, #given)] end
+	return given
+end
+
+-- Returns the validated response to the nth call with this key.
+local function next_answer(answers, key, n, call)
+	if answers[key] == nil then
 		error(("the table passed to testing.http has no response for %s%s"):format(key,
 			nearest.hint(key, check.sorted(answers))), 0)
 	end
-	if type(given) == "string" then given = { body = given } end
-	if given[1] then given = given[math.min(calls[key] or 1, #given)] end
-	return check.read("testing.http: " .. key, type(given) == "string" and { body = given } or given, ANSWER)
+	local given, what, must = nth(answers[key], n), "testing.http: " .. key, "the response must be"
+	if type(given) == "function" then
+		given, what, must = nth(given(call), n), "testing.http: the function for " .. key, "it must return"
+	end
+	if type(given) ~= "string" and type(given) ~= "table" then
+		error(("%s: %s a string, a table such as { status = 404 }, or a list of those, got %s")
+			:format(what, must, check.shown(given)), 0)
+	end
+	return check.read(what, type(given) == "string" and { body = given } or given, ANSWER)
 end
 
---- Answers http.request with what stands here from now on, until script.stop; nobody else is asked.
----@param answers table<string, any>  by "METHOD URL": a body, an answer, or a list of them, one for each call
+---Replaces http.request until script.stop, so that no request reaches the network.
+---@param answers table<string, testing.Responses>  by "METHOD URL"
 ---@return {calls: table[]}  each call as it was made, in order
 function script.start(answers)
 	for key in pairs(answers) do
@@ -70,7 +81,7 @@ function script.start(answers)
 		local call, here, n = { method = method }, {}, #recorder.calls + 1
 		for name, value in pairs(o) do call[name], here[name] = value, value end
 		recorder.calls[n], counts[key] = call, (counts[key] or 0) + 1
-		local answer, timeout = next_answer(answers, key, counts), o.timeout or PATIENCE
+		local answer, timeout = next_answer(answers, key, counts[key], call), o.timeout or PATIENCE
 		task.sleep(math.min(answer.delay, timeout))
 		if answer.delay >= timeout then return nil, ("%s: timed out after %g s"):format(o.url, timeout), "timeout" end
 		server:set("/" .. n, bytes_of(answer))

@@ -45,15 +45,23 @@ local function save_files(guide)
 	return here, page:match "\n## The whole example\n.-```sh\n(.-)```"
 end
 
-local function assert_passes(here, commands)
+local function assert_passes(here, commands, specs)
 	commands = commands:gsub("etcd%-bootstrap", '"$0"')
 	local result = assert(proc.run { "env", "-C", here.dir, "sh", "-ec", commands, scripts.binary, timeout = 120 })
 	assert.equal(0, result.status, result.stdout .. result.stderr)
-	assert.matches("2 successes / 0 failures / 0 errors.*%.lua: ok", result.stdout)
+	assert.matches((specs or 2) .. " success[es]* / 0 failures / 0 errors.*%.lua: ok", result.stdout)
 end
 
 -- spec/integration/examples/scripts_spec.lua runs it on several nodes of a real cluster.
 describe("the limit of one eviction an hour", function()
+	it("passes the guide's spec, which fails if the policy writes a wrong time", function()
+		local here = save_files "eviction-policy"
+		finally(function() here:remove() end)
+		assert_passes(here, "etcd-bootstrap test hourly_spec.lua; etcd-bootstrap check hourly.lua", 1)
+		here:write("hourly.lua", (assert(fs.read(here:path "hourly.lua")):gsub("at = facts%.now", "at = facts.now - 60")))
+		assert.matches("0 successes / 1 failure / 0 errors", scripts.run_in(here.dir, "test", "hourly_spec.lua").stdout)
+	end)
+
 	it("passes check --strict, and delays an eviction in a simulated cluster", function()
 		local here = save_files "eviction-policy"
 		finally(function() here:remove() end)
@@ -82,20 +90,42 @@ describe("the limit of one eviction an hour", function()
 				assert.equal(2, voters_after("75m", '{"succeeded":true}'))
 			end)
 
+			it("evicts the second of two dead members 70 minutes after the first", function()
+				local responses, nodes, stored = {}, {}, nil
+				for i, name in ipairs { "a", "b", "c", "d", "e" } do
+					nodes[i] = { name = name, address = "192.0.2." .. i }
+					local kv = ("POST http://%s:2379/v3/kv/"):format(nodes[i].address)
+					responses[kv .. "range"] = function() return json.encode { kvs = { stored } } end
+					responses[kv .. "txn"] = function(request)
+						stored = json.decode(request.body).success[1].request_put
+						return '{"succeeded":true}'
+					end
+				end
+				testing.http(responses)
+				local cluster = testing.cluster { policy = testing.load "hourly.lua", now = NOW, nodes = nodes }
+				cluster:run "1m"
+				cluster:terminate "d"
+				cluster:terminate "e"
+				cluster:run "69m"
+				assert.equal(4, #cluster:voters())
+				cluster:run "6m"
+				assert.same({ "a", "b", "c" }, cluster:voters())
+			end)
+
 			it("evicts nothing that it could not record", function()
 				assert.equal(3, voters_after("75m", "{}"))
 				assert.equal(3, voters_after("75m", { status = 400 }))
 			end)]=])
-		assert_passes(here, "etcd-bootstrap test hourly_spec.lua; etcd-bootstrap check --strict hourly.lua")
+		assert_passes(here, "etcd-bootstrap test hourly_spec.lua; etcd-bootstrap check --strict hourly.lua", 3)
 	end)
 end)
 
 describe("the whole example", function()
-	for _, guide in ipairs { "eviction-policy", "writing-a-provider", "templates" } do
+	for guide, specs in pairs { ["eviction-policy"] = 3, ["writing-a-provider"] = 2, templates = 2 } do
 		it("passes its own commands in the guide " .. guide, function()
 			local here, commands = save_files(guide)
 			finally(function() here:remove() end)
-			assert_passes(here, commands)
+			assert_passes(here, commands, specs)
 		end)
 	end
 

@@ -125,6 +125,65 @@ describe("testing.http", function()
 		assert.truthy(why:find("http://x/", 1, true), why)
 	end)
 
+	it("passes each request to a function, which can return what an earlier one stored", function()
+		local stored, seen = { status = 404 }, nil
+		local recorder = testing.http {
+			["GET http://x/k"] = function() return stored end,
+			["POST http://x/k"] = function(request)
+				stored, seen = request.body, request
+				return { status = 201, headers = { ETag = "1" } }
+			end,
+		}
+		assert.equal(404, assert(http.request { url = "http://x/k" }).status)
+		local created = assert(http.request { url = "http://x/k", body = "v", headers = { Accept = "a" } })
+		assert.same({ 201, "1" }, { created.status, created.headers.etag })
+		assert.equal("v", assert(http.request { url = "http://x/k" }).body)
+		assert.same({ method = "POST", url = "http://x/k", body = "v", headers = { Accept = "a" } }, seen)
+		assert.same(seen, recorder.calls[2])
+	end)
+
+	it("accepts a function in a list, and a list from a function", function()
+		testing.http {
+			["GET http://x/in"] = { "first", function(request) return request.url end },
+			["GET http://x/from"] = function() return { "first", { body = "second" } } end,
+		}
+		local function body(url) return assert(http.request { url = url }).body end
+		assert.same({ "first", "http://x/in", "http://x/in" }, { body "http://x/in", body "http://x/in", body "http://x/in" })
+		assert.same({ "first", "second", "second" }, { body "http://x/from", body "http://x/from", body "http://x/from" })
+	end)
+
+	it("delays or cuts the response of a function", function()
+		testing.http { ["GET http://x/"] = { function() return { delay = 60 } end, function() return { cut = 20 } end } }
+		assert.equal("timeout", select(3, http.request { url = "http://x/", timeout = 0.01 }))
+		assert.equal("http", select(3, http.request { url = "http://x/" }))
+	end)
+
+	it("names the request whose function returns no valid response", function()
+		for _, case in ipairs {
+			{ nil, "it must return a string, a table .* got nothing$" }, { 404, "it must return .* got 404$" },
+			{ false, "it must return .* got false$" }, { print, "it must return .* got a function$" },
+			{ { 404 }, "it must return .* got 404$" }, { { kvs = {} }, "kvs" }, { { body = {} }, "body.* got a table" },
+			{ { status = 7 }, "status.* got 7" },
+		} do
+			testing.http { ["GET http://x/"] = function() return case[1] end }
+			assert.error_matches(function() http.request { url = "http://x/" } end,
+				"testing.http: the function for GET http://x/: .*" .. case[2])
+		end
+	end)
+
+	it("names the request whose fixed response has the wrong type", function()
+		for _, response in ipairs { 404, true, false, { 404 } } do
+			testing.http { ["GET http://x/"] = response }
+			assert.error_matches(function() http.request { url = "http://x/" } end,
+				"^testing.http: GET http://x/: the response must be a string, a table")
+		end
+	end)
+
+	it("passes on an error of the function", function()
+		testing.http { ["GET http://x/"] = function() error "unexpected body" end }
+		assert.error_matches(function() http.request { url = "http://x/" } end, "unexpected body")
+	end)
+
 	it("raises for what is not written", function()
 		testing.http { ["GET http://x/machines"] = "" }
 		assert.error_matches(function() http.request { url = "http://x/machine" } end,

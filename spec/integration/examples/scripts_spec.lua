@@ -1,16 +1,20 @@
 -- The guides' limit of one eviction an hour, and their start script, on real etcd.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
+local cluster = require "spec.integration.cluster"
+local pki = require "spec.integration.pki"
+local proc = require "core.proc"
 local task = require "util.task"
 local testing = require "testing.kit"
 local world = require "spec.integration.world"
 
 describe("the eviction guide's limit", function()
-	local HOURLY = world.read "docs/guides/eviction-policy.md":match "```lua\n(%-%- hourly%.lua.-)```"
+	local PAGE = world.read "docs/guides/eviction-policy.md"
+	local HOURLY = PAGE:match "```lua\n(%-%- hourly%.lua.-)```"
 
-	-- Returns the guide's `approve` as policy keys, with a clock that is this many minutes ahead.
-	local function after(minutes)
-		local source = HOURLY:gsub("facts%.now", ("(facts.now + %d)"):format(minutes * 60))
+	-- Returns the `approve` of the guide, or of this variant, as policy keys, with a clock that is this many minutes ahead.
+	local function after(minutes, variant)
+		local source = (variant or HOURLY):gsub("facts%.now", ("(facts.now + %d)"):format(minutes * 60))
 		return { approve = ("(function()\n%s end)().approve"):format(source) }
 	end
 
@@ -35,6 +39,55 @@ describe("the eviction guide's limit", function()
 		w:converge "a b c"
 	end)
 
+	world.it("works with mutual TLS and authentication once kv logs in, and records no credentials", function(w)
+		local names, addresses = "a b c d e", { "127.0.0.1" }
+		for name in names:gmatch "%S" do table.insert(addresses, w:address(name)) end
+		local dir, password = pki.authority(w.root .. "/pki"), w.root .. "/root.password"
+		pki.issue(dir, "server", addresses)
+		world.write(password, "hunter2+/\n")
+		w.scheme, w.tls = "https", { ca = dir .. "/ca.crt", cert = dir .. "/server.crt", key = dir .. "/server.key" }
+		w.etcd = {
+			scheme = "'https'", user = "'root'", password_file = ("%q"):format(password),
+			tls = ("{ ca = %q, cert = %q, key = %q, client_auth = true }"):format(w.tls.ca, w.tls.cert, w.tls.key),
+		}
+		w:founded(names)
+		w:lead("a", names)
+		w:kill "d"
+		w:kill "e"
+		local since = os.time() - 3600
+		w:list { "a", "b", "c", { "d", state = "dead", since = since }, { "e", state = "dead", since = since } }
+
+		local kv = PAGE:match "```lua\n(local function kv.-\nend\n)```":gsub("/etc/etcd", w.root)
+		local with_login = HOURLY:gsub("local function kv.-\nend\n", function() return kv end)
+		local without_login = HOURLY:gsub("direct = true", "%0, tls = " .. w.etcd.tls:gsub(", client_auth = true", ""))
+		local function evict(status, expected, policy)
+			local run = w:beside("a", "evict", { "--timeout", "0", policy = policy })
+			assert.equal(status, run:exit(), run:log())
+			assert.matches(expected, run:log())
+		end
+		evict(3, "authentication is not enabled", after(0, with_login))
+
+		local function auth(path, body) assert(cluster.change(w:client "a", "/v3/auth/" .. path, body, w.tls)) end
+		auth("user/add", { name = "root", password = "hunter2+/" })
+		auth("role/add", { name = "root" })
+		auth("user/grant", { user = "root", role = "root" })
+		auth("enable", {})
+		evict(3, "user name is empty", after(0, without_login))
+
+		local recording = w.root .. "/recording"
+		local first = w:beside("a", "evict", { "--record", recording, policy = after(0, with_login) })
+		first:says "the next eviction is allowed at"
+		local second = w:beside("b", "evict", { policy = after(70, with_login) })
+		assert.equal(0, second:exit(), second:log())
+		assert.equal(0, first:exit(), first:log())
+		for _, run in ipairs { first, second } do assert.equal(1, select(2, run:log():gsub("removed member", "")), run:log()) end
+
+		local recorded = assert(proc.run { "find", recording, "-type", "f", "-exec", "cat", "{}", "+", timeout = 60 }).stdout
+		assert.matches("/v3/auth/authenticate", recorded, 1, true)
+		assert.is_nil(recorded:match "hunter2")
+		assert.is_nil(recorded:match(("%a"):rep(16) .. "%.%d+")) -- one of etcd's simple tokens
+	end)
+
 	world.it("approves only one of the members that are proposed at the same time", function(w)
 		local names = { "a", "b", "c" }
 		w:founded "a b c"
@@ -43,8 +96,7 @@ describe("the eviction guide's limit", function()
 		for round = 1, 20 do
 			local approved = 0
 			assert(task.map(names, function(name)
-				local cluster = { endpoints = { ("http://%s:2379"):format(w:address(name)) }, api = "/v3" }
-				local facts = { now = round * 7200, cluster = cluster }
+				local facts = { now = round * 7200, cluster = { endpoints = { w:client(name) }, api = "/v3" } }
 				if policy.approve({ member = name .. round }, facts) then approved = approved + 1 end
 				return true
 			end))
