@@ -113,8 +113,9 @@ definitions.commands = {
 	},
 	{
 		name = "diagnose", summary = "explain what is wrong and how to recover",
-		description = "Changes nothing. Prints the recovery commands if quorum or data is lost. Exits with status 0 if this "
-			.. "node's cluster has quorum, 3 if not, 5 on split brain, and 1 if it cannot discover any node or read etcd's "
+		description = "Changes nothing. Tests the service, the program, the disk, the ports, each peer and etcd, and prints "
+			.. "the steps to take, with the recovery commands if quorum or data is lost. Exits with status 0 if this node's "
+			.. "cluster has quorum, 3 if not, 5 on split brain, and 1 if it cannot discover any node or read etcd's "
 			.. "credentials.",
 		policy = "load", reports = true, options = "json timeout override record replay trace",
 		example = "diagnose --record /tmp/incident",

@@ -227,7 +227,10 @@ function permissions.with_tls(denied, policy, files, process)
 		end
 		if stat and not (assumed == "owner" and permits(stat, uid, READ)) and not tables.find(list, "path", path) then
 			table.insert(list, { path = path, wanted = wanted, user = user_name(uid), owner = user_name(stat.uid),
-				mode = ("%04o"):format(stat.mode), assumed = assumed })
+				mode = ("%04o"):format(stat.mode), assumed = assumed,
+				remedy = path == wanted and permits(stat, stat.uid, READ) -- a wider mode would expose a key
+					and ("give user %s access to it, for example with `chown %s %s`"):format(user_name(uid),
+						shell.word(user_name(uid)), shell.path(path)) or nil })
 		end
 	end
 	return list

@@ -12,6 +12,7 @@ local guarded = require "util.guarded"
 local plans = require "sdk.plan"
 local member_status = require "report.members"
 local terminal = require "util.terminal"
+local tls = require "report.tls"
 local report = require "report.plan"
 
 local hex, one_line, or_null = report.hex, report.one_line, report.or_null
@@ -184,7 +185,8 @@ end
 
 local function cluster_line(f, cluster, paint)
 	local quorum = cluster.quorum and paint("quorum", "green")
-		or (facts.unseen(f, cluster.id) or ports.hide_quorum(f)) and paint("quorum unknown", "yellow")
+		or (facts.unseen(f, cluster.id) or ports.hide_quorum(f) or tls.hides_quorum(f))
+			and paint("quorum unknown", "yellow")
 		or paint("no quorum", "red")
 	return ("cluster %s: %s, %s, leader %s, version %s"):format(etcd.hex(cluster.id), quorum,
 		plans.count(#cluster.members, "member"), cluster.leader and etcd.hex(cluster.leader) or "unknown",

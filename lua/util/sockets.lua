@@ -10,12 +10,13 @@ local tables = require "util.tables"
 ---@field remote string  the address of the other end
 ---@field listens boolean
 ---@field queued integer  of a listener: the connections that wait to be accepted
+---@field retransmits integer?  of an established connection, since the other end last acknowledged anything
 ---@field inode integer  0 if no process holds it
 
 local sockets = {}
 
 local TABLES = { "/proc/self/net/tcp", "/proc/self/net/tcp6" }
-local ROW = "^ *%d+: (%x+):(%x%x%x%x) (%x+):%x+ (%x%x) %x+:(%x+) %S+ %x+ +%d+ +%d+ (%d+)"
+local ROW = "^ *%d+: (%x+):(%x%x%x%x) (%x+):%x+ (%x%x) %x+:(%x+) %S+ (%x+) +%d+ +%d+ (%d+)"
 local MAPPED = ("\0"):rep(10) .. "\xff\xff"
 local STARTUP_FILES = 32 -- a server's listeners are among its first descriptors
 
@@ -31,10 +32,11 @@ end
 ---@param line string
 ---@return Socket?
 function sockets.parse(line)
-	local host, port, remote, state, queued, inode = line:match(ROW)
+	local host, port, remote, state, queued, retransmits, inode = line:match(ROW)
 	host, remote = decode(host or ""), decode(remote or "")
 	return host and remote and { host = host, port = tonumber(port, 16), remote = remote, listens = state == "0A",
-		queued = tonumber(queued, 16), inode = tonumber(inode, 10) }
+		queued = tonumber(queued, 16), inode = tonumber(inode, 10),
+		retransmits = state == "01" and tonumber(retransmits, 16) or nil }
 end
 
 -- Visits the sockets of each table until `visit` returns true.
@@ -84,6 +86,17 @@ function sockets.clients(listener)
 		local count = (counts[socket.remote] or 0) + 1
 		found.open, counts[socket.remote] = found.open + 1, count
 		if count > found.top_count then found.top_client, found.top_count = socket.remote, count end
+	end)
+	return found
+end
+
+---Returns the established connections that have come in to a port.
+---@param port integer
+---@return Socket[]
+function sockets.inbound(port)
+	local found = {}
+	scan(function(socket)
+		if socket.port == port and socket.retransmits then table.insert(found, socket) end
 	end)
 	return found
 end

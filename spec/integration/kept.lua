@@ -67,6 +67,7 @@ function kept.settle(w, names, backs_up)
 	end
 	world.wait(function()
 		local coordinators = table.concat(kept.keepers(w, names), " ")
+		if coordinators ~= leader then w:lead(leader, names) end -- an overloaded host can cause an election
 		return coordinators == leader, "it is " .. coordinators
 	end, 30, leader .. " is the only coordinator")
 	return id, leader

@@ -88,12 +88,14 @@ end
 local ERRORS = { refused = "Connection refused", timeout = "Connection timed out" }
 
 -- Connections end as the probe's have. Of the rest, `lost` time out. They take `seconds`, and the clock is `ahead`.
+-- `large` is the outcome of the large request.
 local function peer_like(probe, given)
 	local code = probe.verdict == "refused" and "refused" or probe.peer_connect_error
 		or probe.verdict == "unknown" and not probe.cluster_id and probe.code
 	local outcome = ({ refused = "refused", timeout = "dropped", dns = "broken", tls = "broken" })[code] or "responded"
 	local ahead, seconds = given.ahead or 0, given.seconds or 0.002
 	local peer = { name = probe.name, url = probe.peer_url, samples = {}, unresolved = code == "dns" and probe.why or nil,
+		large = { outcome = given.large or outcome, seconds = 2 },
 		request = { outcome = outcome, seconds = seconds,
 			offset = outcome == "responded" and { least = ahead - 0.1, most = ahead + 0.9 } or nil } }
 	for i = 1, peer.unresolved and 0 or 20 do
@@ -110,6 +112,7 @@ local function measurements(f, given)
 		disk = { overlay({ path = "/var/lib/etcd", mount = "/var/lib/etcd", bytes = f.host.full and 0 or 8e9, inodes = 500000,
 			seconds = 0.003 }, given.disk), blocked = given.blocked },
 		port = {}, peer = {},
+		inbound = overlay({ port = f.me.running and 2380, working = 4, stalled = 0, expected = true }, given.inbound),
 		etcd = { metrics = f.me.running and { fsync = { count = 90, mean = 0.0031, p99 = 0.008 }, leader_changes = 1 } },
 	}
 	for i, kind in ipairs { "peer", "client" } do

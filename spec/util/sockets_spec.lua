@@ -12,8 +12,13 @@ describe("sockets.parse", function()
 	end)
 
 	it("reads IPv6 addresses, and mapped ones as IPv4", function()
-		assert.same({ host = "fd00::1", port = 2379, remote = "10.1.0.1", listens = false, queued = 0, inode = 7 },
+		assert.same({ host = "fd00::1", port = 2379, remote = "10.1.0.1", listens = false, queued = 0, inode = 7, retransmits = 0 },
 			sample "ipv6")
+	end)
+
+	it("reads the retransmissions of an established connection", function()
+		local row = "0: 0B00010A:094C 0C00010A:C000 %s 00000040:00000000 01:00000010 0000000B 0 0 7"
+		assert.same({ 11 }, { sockets.parse(row:format "01").retransmits, sockets.parse(row:format "04").retransmits })
 	end)
 
 	it("skips the heading", function()

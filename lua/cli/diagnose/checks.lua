@@ -29,7 +29,7 @@ local unit = require "cli.diagnose.unit"
 ---@field policy Policy
 ---@field facts SurveyFacts
 ---@field problems Problem[]
----@field measured table<string, table>  by module
+---@field causes FoundCause[]  that the earlier modules have found
 ---@field running boolean  the local etcd responds, or has its database open
 ---@field standby boolean  this node is not to run etcd
 ---@field ok fun(name: string, subject: string?, detail: string)
@@ -45,7 +45,8 @@ local DEADLINE = 2.8 -- seconds, for all of them
 ---@type {name: string, measure: (fun(input: CheckInput): table), judge: fun(measured: table, view: CheckView)}[]
 local MODULES = {
 	require "cli.diagnose.checks.service", require "cli.diagnose.checks.program", require "cli.diagnose.checks.disk",
-	require "cli.diagnose.checks.ports", require "cli.diagnose.checks.peers", (require "cli.diagnose.checks.member"),
+	require "cli.diagnose.checks.ports", require "cli.diagnose.checks.peers", require "cli.diagnose.checks.inbound",
+	(require "cli.diagnose.checks.member"),
 }
 
 ---(waits) Measures side by side. Returns the results by module, and a message in place of one that has none.
@@ -76,13 +77,10 @@ function checks.judge(measured, policy, d)
 			table.insert(list, { name = name, subject = subject, result = result, detail = detail })
 		end
 	end
-	local view = { policy = policy, facts = f, problems = d.problems, measured = {},
+	local view = { policy = policy, facts = f, problems = d.problems, causes = causes,
 		running = (f.me.running or f.data_dir.locked) and true or false, standby = d.turn.plan.action == "standby",
 		ok = adder "ok", fail = adder "failed", skip = adder "not tested",
 		blame = function(cause) table.insert(causes, cause) end }
-	for _, module in ipairs(MODULES) do
-		view.measured[module.name] = type(measured[module.name]) == "table" and measured[module.name] or {}
-	end
 	for _, module in ipairs(MODULES) do
 		local result = measured[module.name] or "the recording has no measurement"
 		local judged, message = true, nil

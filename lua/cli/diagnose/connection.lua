@@ -1,5 +1,5 @@
--- One new connection to a port of etcd, and how far it gets. It requests /version, which needs neither quorum nor the
--- disk.
+-- One new connection to a port of etcd, and how far it gets. By default it requests /version, which needs neither
+-- quorum nor the disk.
 -- SPDX-License-Identifier: MIT
 local http = require "core.http"
 local task = require "core.task"
@@ -21,11 +21,12 @@ local OUTCOMES = { refused = "refused", timeout = "dropped", unreachable = "drop
 ---@param url string
 ---@param tls Tls
 ---@param timeout number
+---@param path string?
 ---@return Connection
-function connection.try(url, tls, timeout)
+function connection.try(url, tls, timeout, path)
 	local began, sent = task.now(), task.time()
-	local response, message, code, detail = http.request { url = url .. "/version", tls = tls, proxy = false,
-		timeout = timeout, connect_timeout = timeout, limit = 65536 }
+	local response, message, code, detail = http.request { url = url .. (path or "/version"), tls = tls,
+		proxy = false, timeout = timeout, connect_timeout = timeout, limit = 65536 }
 	local found = { seconds = task.now() - began, error = message, code = code }
 	found.outcome = response and "responded" or detail == "connected" and "silent" or OUTCOMES[code] or "broken"
 	local at = response and date.http(response.headers.date or "") -- in whole seconds

@@ -10,6 +10,7 @@ local tables = require "util.tables"
 
 ---@class FailedUnit
 ---@field name string
+---@field retrying boolean?  systemd is about to start it again
 ---@field uid integer?  as which it runs etcd, if that is known
 ---@field exit {class: string, reason: string}?  of etcd, if the journal has its output
 ---@field error string?  otherwise etcd's last error, which may be from an earlier start
@@ -112,7 +113,8 @@ function unit.failed(policy)
 	if not found or found.Result == "success" and not retrying then return nil end
 	local exit = not retrying and read_exit(policy, found) or nil
 	local line = not exit and exit_reasons.last_error(etcd_output("_SYSTEMD_UNIT=" .. found.Id))
-	return { name = found.Id, uid = uid_of(found, exit), exit = exit, error = line and plan.clean(line) or nil }
+	return { name = found.Id, uid = uid_of(found, exit), exit = exit, error = line and plan.clean(line) or nil,
+		retrying = retrying or found.SubState == "auto-restart" or nil }
 end
 
 return unit

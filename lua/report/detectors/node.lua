@@ -178,6 +178,7 @@ local function add_failed_unit(s, unit, add)
 		.. "the service"):format(shell.word(unit.name))
 	local problem = add("etcd-down", detail, table.concat({ step, advice.hidden_data(s.facts) }, ". "))
 	problem.because = unit.exit and attribution.of_exit(s.host, unit.exit)
+	problem.symptom = unit.retrying and (not unit.exit or unit.exit.class == "crash") or nil
 end
 
 -- Returns whether a listed problem, or the plan, is a reason for `run` to fail or wait before etcd starts.

@@ -114,12 +114,14 @@ local function of_own_listener(f, add)
 	local limit = blocked.file_limit
 	local exhausted = limit and blocked.open >= 0.99 * (limit - RESERVED_FILES) -- some close while they are counted
 	local detail = ("local etcd accepts no new client connections at %s: %d are open%s, and %d of them come from %s%s")
-		:format(blocked.url, blocked.open, exhausted and (", all that its open-file limit of %d allows"):format(limit) or "",
+		:format(blocked.url, blocked.open, exhausted and (", all that its open-file limit of %d allows beside the %d "
+			.. "files that etcd reserves"):format(limit, RESERVED_FILES) or "",
 			blocked.top_count, blocked.top_client,
 			ports.hide_quorum(f) and ". This node cannot tell whether the cluster has quorum" or "")
 	local find = ("run `ss -tnp dport = :%d` on %s to find the client"):format(port(blocked.url), blocked.top_client)
 	local problem = add("clients-blocked", detail, exhausted
-		and find .. ", and restart it if it leaks connections. If they are all needed, raise etcd's limit (LimitNOFILE)"
+		and find .. ", and restart it if it leaks connections, or else raise etcd's limit (LimitNOFILE) and restart "
+			.. "the service"
 		or ("the cause is unknown: read etcd's log, and compare that number with etcd's open-file limit minus %d. If it is "
 			.. "reached, %s"):format(RESERVED_FILES, find))
 	problem.key, problem.peers = blocked.url, { [probe.peer_url] = true }

@@ -41,7 +41,7 @@ describe("a failed unit", function()
 	end)
 
 	it("has only etcd's last error while the next start is being prepared", function()
-		assert.same({ name = "kv.service", error = "panic: new" },
+		assert.same({ name = "kv.service", error = "panic: new", retrying = true },
 			failed(service "Result=success\nSubState=start-pre\nNRestarts=1", "panic: old\npanic: new\n"))
 	end)
 

@@ -73,11 +73,11 @@ describe("diagnose", function()
 		local before = { fs.list(data), fs.list(data .. ".state") }
 		local report, names = await_first_advice(w, "a", "^nothing"), {}
 		for i, check in ipairs(report.checks) do
-			assert.equal("ok", check.result, check.name .. ": " .. check.detail)
+			assert.equal(check.name == "inbound" and "not tested" or "ok", check.result, check.name .. ": " .. check.detail)
 			names[i] = check.name
 		end
 		assert.equal("service supervisor program disk-space disk-access disk-write port port peer peer-tls peer-clock peer "
-			.. "peer-tls peer-clock etcd-leader etcd-lag etcd-alarms etcd-fsync etcd-leader-changes", table.concat(names, " "))
+			.. "peer-tls peer-clock inbound etcd-leader etcd-lag etcd-alarms etcd-fsync etcd-leader-changes", table.concat(names, " "))
 		assert.same(before, { fs.list(data), fs.list(data .. ".state") })
 		assert.not_matches("rejected connection", w:machine "b".run:log():sub(logged))
 
@@ -110,7 +110,7 @@ describe("diagnose", function()
 		kept.stop_all(w, "a b c")
 	end)
 
-	world.it("finds packet loss from both ends, and tells a firewall from a suspended etcd", function(w)
+	world.it("tells packet loss, a firewall and a wrong MTU from a suspended etcd", function(w)
 		local _ <close> = with_network(w)
 		kept.founded(w, "a b c")
 		filter(w, "c", "iifname eth0 ip saddr != 10.77.255.254 numgen random mod 100 < 35 drop")
@@ -123,6 +123,11 @@ describe("diagnose", function()
 			await_first_advice(w, "c", ("^a firewall on this node %s connections to http://%s:2379, http://127.0.0.1:2379;")
 				:format(word, w:address "c"))
 		end
+		filter(w, "c", "iifname eth0 tcp dport 2380 drop")
+		await_first_advice(w, "c", "do not get through to port 2380 of this node; allow TCP port 2380")
+		filter(w, "c", "iifname eth0 meta length > 1400 drop")
+		w:must_put("a", "k", ("x"):rep(20000))
+		await_first_advice(w, "c", "^only small packets get through between this node and a, b; correct the MTU on this node")
 		filter(w, "c", "")
 		kept.kill(kept.child(w, "c"), "STOP")
 		local report = await_first_advice(w, "c", "^a signal has suspended etcd")

@@ -61,7 +61,7 @@ local function judge_alarms(cluster, view)
 end
 
 local function judge_figures(metrics, view)
-	local fsync, reason = metrics.fsync, view.running and "etcd's /metrics does not show that" or "etcd is not running"
+	local fsync, reason = metrics.fsync, view.running and "etcd's /metrics is unavailable, or lacks it" or "etcd is not running"
 	if fsync then
 		view.ok("etcd-fsync", nil, ("%s on average since etcd started%s"):format(duration.measured(fsync.mean),
 			fsync.p99 < math.huge and (", 99 %% within %s"):format(duration.measured(fsync.p99)) or ""))

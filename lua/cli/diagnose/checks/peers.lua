@@ -7,6 +7,7 @@ local check = require "util.check"
 local clusters = require "facts.clusters"
 local connection = require "cli.diagnose.connection"
 local duration = require "util.duration"
+local health = require "report.health"
 local liveness = require "facts.liveness"
 local report_tls = require "report.tls"
 local tables = require "util.tables"
@@ -17,6 +18,7 @@ local task = require "util.task"
 ---@field url string
 ---@field gone boolean?  the provider lists no running instance for it
 ---@field request Connection
+---@field large Connection?  a request and a response that need packets of the full size
 ---@field samples {seconds: number?, error: string?, code: Code?}[]  of TCP handshakes
 ---@field unresolved string?  why there are none
 
@@ -26,6 +28,7 @@ local MAX_PEERS = 9
 local SAMPLES, SPACING = 40, 0.002 -- seconds
 local MIN_LOST = 3 -- so that the occasional loss on a working link is only a measurement
 local CONNECT_TIMEOUT = 0.9 -- seconds; Linux repeats a lost SYN after 1 s, which would hide the loss
+local LARGE = "//" .. ("x"):rep(2000) -- etcd redirects this path, and so sends it back
 local MAX_OFFSET = 1 -- seconds, at which etcd warns too
 
 local LOOK = "`ip -s link`, `tc qdisc show` and `nft list ruleset` show the errors, the traffic shaping and the firewall"
@@ -78,10 +81,14 @@ local function take_samples(peer)
 end
 
 -- A wrong clock makes a certificate look expired, so the time is then read without verification.
-local function send_request(peer, tls, timeout)
+local function send_requests(peer, tls, timeout)
 	peer.request = connection.try(peer.url, tls, timeout)
-	if peer.request.code == "tls" and tls.verify and peer.request.seconds < timeout / 2 then
-		peer.request.offset = connection.try(peer.url, { cert = tls.cert, key = tls.key, verify = false }, timeout / 2).offset
+	local left = timeout - peer.request.seconds
+	if left < timeout / 2 then return true end
+	if peer.request.outcome == "responded" then
+		peer.large = connection.try(peer.url, tls, left, LARGE)
+	elseif peer.request.code == "tls" and tls.verify then
+		peer.request.offset = connection.try(peer.url, { cert = tls.cert, key = tls.key, verify = false }, left).offset
 	end
 	return true
 end
@@ -91,7 +98,7 @@ end
 function peers.measure(input)
 	local tls = certificates.for_peers(input.run.policy.etcd.tls)
 	return assert(task.map(targets(input.facts), function(peer)
-		assert(task.all(function() return take_samples(peer) end, function() return send_request(peer, tls, input.timeout) end))
+		assert(task.all(function() return take_samples(peer) end, function() return send_requests(peer, tls, input.timeout) end))
 		return peer
 	end))
 end
@@ -110,7 +117,7 @@ local function summarize(samples)
 end
 
 -- Returns what the connections show, and their description.
-local function classify(peer)
+local function classify(peer, f)
 	local request, connected, text = peer.request, summarize(peer.samples)
 	local refused = #tables.filter(peer.samples, function(one) return one.code == "refused" end)
 	local lost = #peer.samples - connected - refused
@@ -124,12 +131,16 @@ local function classify(peer)
 		return "refused", text
 	end
 	if request.outcome == "silent" then return "silent", ("%s; %s"):format(text, request.error) end
-	return "works", text
+	if lost > 0 or (peer.large or {}).outcome ~= "silent" then return "works", text end
+	-- A link that is only slow looks the same, but then the members stay healthy.
+	local state = health.of(f)
+	return (state.down[1] or not state.quorum) and "narrow" or "works",
+		("%s; a small request got a response in %s, but one of 2 kB none within %s"):format(text,
+			duration.measured(request.seconds), duration.measured(peer.large.seconds))
 end
 
--- Returns the failure of a handshake. The probe has also examined the client port.
 local function tls_error(peer, f)
-	local failure = report_tls.failure(clusters.probe_at(f, peer.url) or {})
+	local failure = report_tls.failure { peer_tls = (clusters.probe_at(f, peer.url) or {}).peer_tls }
 	return failure and failure.why
 end
 
@@ -188,6 +199,12 @@ local function blame_links(by_kind, view)
 				working > 0 and ", but not to its other peers" or ""),
 			advice = ("repair the network link on %s: %s"):format(suspect(lossy, working), LOOK) }
 	end
+	if by_kind.narrow[1] then
+		view.blame { stage = "network",
+			detail = ("only small packets get through between this node and %s"):format(names_of(by_kind.narrow)),
+			advice = ("correct the MTU on %s, so that it fits the network (`ip link`), or remove what drops or throttles large "
+				.. "packets there (`nft list ruleset`, `tc qdisc show`)"):format(suspect(by_kind.narrow, working)) }
+	end
 	if not unreachable[1] then return end
 	view.blame { stage = "network",
 		detail = ("this node cannot connect to the peer port of %s"):format(names_of(unreachable)),
@@ -203,15 +220,16 @@ local function blame_clock(skewed, compared, view)
 			:format(suspect(skewed, compared - #skewed)) }
 end
 
-local FAILS = tables.set "lossy refused silent unreachable unresolved"
+local FAILS = tables.set "lossy narrow refused silent unreachable unresolved"
 
 ---@param measured PeerMeasurement[]
 ---@param view CheckView
 function peers.judge(measured, view)
-	local by_kind, skewed, compared = { works = {}, lossy = {}, unreachable = {}, refused = {}, silent = {} }, {}, 0
+	local by_kind = { works = {}, lossy = {}, narrow = {}, unreachable = {}, refused = {}, silent = {} }
+	local skewed, compared = {}, 0
 	if not measured[1] then return view.skip("peer", nil, "no other node is known") end
 	for _, peer in ipairs(measured) do
-		local kind, text = classify(peer)
+		local kind, text = classify(peer, view.facts)
 		local reported = kind == "unreachable"
 			and tables.any(view.problems, function(problem) return (problem.peers or {})[peer.url] end)
 		if by_kind[kind] and not peer.gone and not reported then table.insert(by_kind[kind], peer) end

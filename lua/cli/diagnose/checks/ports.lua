@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
 local certificates = require "etcd.certificates"
+local clusters = require "facts.clusters"
 local connection = require "cli.diagnose.connection"
 local duration = require "util.duration"
 local fork = require "util.fork"
@@ -11,6 +12,7 @@ local overrides = require "etcd.overrides"
 local sockets = require "util.sockets"
 local tables = require "util.tables"
 local task = require "util.task"
+local tls = require "report.tls"
 
 ---@class PortMeasurement : Connection
 ---@field url string
@@ -57,7 +59,7 @@ end
 ---@param input CheckInput
 ---@return PortMeasurement[]
 function ports.measure(input)
-	local f, tls = input.facts, input.run.policy.etcd.tls
+	local f, files = input.facts, input.run.policy.etcd.tls
 	local list, listeners = f.me.address and addresses(input.run, f) or {}, sockets.listeners()
 	return assert(task.map(list, function(address)
 		local listener = tables.filter(listeners, function(one) return sockets.serves(one, address) end)[1]
@@ -66,7 +68,7 @@ function ports.measure(input)
 		local found = { foreign = true }
 		if identity.is_local(address.host) or address.host == "::1" then
 			-- A certificate need not name every listen address, and the response is not used.
-			local credentials = address.kind == "peer" and certificates.for_peers(tls) or certificates.for_clients(tls)
+			local credentials = address.kind == "peer" and certificates.for_peers(files) or certificates.for_clients(files)
 			credentials.verify = false
 			found = connection.try(address.url, credentials, input.timeout)
 		end
@@ -110,6 +112,9 @@ local function judge_port(port, view, filtered, taken)
 		local fails = view.facts.host.foreign or port.listens
 		return (fails and view.fail or view.skip)("port", port.url, "no network interface has that address")
 	elseif port.outcome == "responded" or port.outcome == "broken" then
+		local probe = clusters.probe_at(view.facts, view.facts.me.peer_urls[1]) or {}
+		local failure = tls.failure { peer_tls = probe[port.kind .. "_tls"] }
+		if failure then return view.fail("port", port.url, "connected, but TLS fails: " .. failure.why) end
 		return view.ok("port", port.url, (port.outcome == "responded" and "response in " or "connected in ")
 			.. duration.measured(port.seconds))
 	elseif port.outcome == "refused" and not port.listens then
