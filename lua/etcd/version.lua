@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local log = require "core.log"
+local once = require "util.once"
 local paths = require "util.paths"
 local proc = require "core.proc"
 local root_state = require "etcd.storage.root_state"
@@ -153,14 +154,14 @@ function etcd_version.ask(run, data)
 			local unrelated = version and missing and path ~= etcd_version.path(names[1])
 			if unrelated and not (data and data.state == "member" and is_fallback(run, path)) then
 				version = nil
-			elseif unrelated and run.once("fallback version", version) then
+			elseif unrelated and once.per_policy(run, "fallback version", version) then
 				log.warn(("%s was not found, so the version checks apply to %s (etcd %s), which may be started instead")
 					:format(missing, path, version))
 			end
 			memory.version, memory.rounds = version, unsure and (memory.rounds or 0) + 1 or 0
 			memory.installed = (not unsure or memory.rounds >= ROUNDS) and installed or nil
 		end
-		if not memory.version and run.once("version", true) then
+		if not memory.version and once.per_policy(run, "version", true) then
 			log.warn(("`etcd --version` gave no version%s, so the installed etcd is not checked against the cluster's "
 				.. "version; set the policy key `etcd.version` to enable that check")
 				:format(missing and (" (%s was not found)"):format(missing) or ""))

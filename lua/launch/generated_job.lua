@@ -7,6 +7,7 @@ local fence = require "etcd.storage.fence"
 local guard = require "util.template.guard"
 local lazy = require "util.lazy"
 local log = require "core.log"
+local once = require "util.once"
 local tables = require "util.tables"
 local drop_ins = lazy "launch.drop_ins"
 local sample_output = lazy "launch.sample_output"
@@ -73,7 +74,7 @@ function generated_job.fence(run, f)
 	if ok then
 		log.warn(("created %s, so that the generated job cannot start the replaced cluster's data%s"):format(
 			fence.find(run.place), f.me.running and " again. etcd is still running on that data; stop its job" or ""))
-	elseif run.once("fence", message) then
+	elseif once.per_policy(run, "fence", message) then
 		log.error(("the generated job can still start the replaced cluster's data: %s. Disable the job"):format(message))
 	end
 end

@@ -168,7 +168,7 @@ function locator.record(run, peer_url, member_id)
 		local own = entry.peer_url == peer_url or member_id and entry.member_id == member_id
 		if own and entry.file ~= file then fs.remove(entry.file) end
 	end
-	if message and run.once("locator", true) then
+	if message and once.per_policy(run, "locator", true) then
 		log.warn(("cannot record where this node keeps its data, so a mistake in the policy could hide it: %s. Set "
 			.. "XDG_STATE_HOME to a writable directory that outlasts a reboot"):format(message))
 	end
@@ -321,7 +321,7 @@ function locator.review(run, data, cluster)
 	local state = state_of(run)
 	state.may_join = state.found and may_join(state.found, cluster)
 	if not state.found then return data end
-	if state.may_join and run.acts and run.once("relocation", true) then
+	if state.may_join and run.acts and once.per_policy(run, "relocation", true) then
 		log.warn(("%s, but the policy key etcd.data_dir is now %s. The cluster has quorum, so this node joins without "
 			.. "that data"):format(last_ran(state.found), run.place.path))
 	end

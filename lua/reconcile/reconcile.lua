@@ -60,7 +60,7 @@ local function confirm(run, f)
 	if not known or not cluster or known.confirmed then return end
 	local ok, why = marker.confirm(run.policy.marker, cluster.id, { facts = f })
 	if ok then log.info(("recorded in the bootstrap marker that cluster %s has quorum"):format(etcd.hex(cluster.id))) end
-	if run.once("unconfirmed", not ok and why or nil) then
+	if once.per_policy(run, "unconfirmed", not ok and why or nil) then
 		log.warn(marker.is_named(why) and why or "cannot update the bootstrap marker (policy key marker): " .. why)
 	end
 end

@@ -4,6 +4,7 @@
 local etcd = require "core.etcd"
 local fs = require "core.fs"
 local log = require "core.log"
+local once = require "util.once"
 local private = require "util.private"
 local state_file = require "util.state_file"
 
@@ -37,7 +38,7 @@ function cluster_file.write(run, name, cluster_id, document)
 	local path = run.state.dir .. "/" .. name
 	document.cluster_id = etcd.hex(cluster_id)
 	local ok, message = state_file.write(path, document)
-	if run.once(path, not ok or nil) then
+	if once.per_policy(run, path, not ok or nil) then
 		log.warn(("%s. After a restart, this node may not know whether its cluster was replaced"):format(message))
 	end
 end

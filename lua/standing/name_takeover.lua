@@ -10,6 +10,7 @@ local etcd = require "core.etcd"
 local fork_state = require "standing.fork_state"
 local lazy = require "util.lazy"
 local log = require "core.log"
+local once = require "util.once"
 local origin = require "standing.origin"
 local probing = require "standing.probing"
 local standing = require "standing.standing"
@@ -52,7 +53,7 @@ local function ask_store(run, query, record, alive, ordered)
 	for id in pairs(record.replaces) do
 		if id ~= ordered and query:result(id, options) == "alive" then alive[id] = alive[id] or true end
 	end
-	if run.once("takeover", result == "unknown" and message or nil) then
+	if once.per_policy(run, "takeover", result == "unknown" and message or nil) then
 		log.warn(("cannot ask whether the old cluster is still running, because %s. DNS records and targets are taken over "
 			.. "once `supervise` or `finish` can ask. To take them now, set the registrar's option `adopt = true`")
 			:format(message))
@@ -174,7 +175,7 @@ function name_takeover.confirm_marker(run, f)
 	if not run.policy.marker or not f.cluster or standing.current().read_only then return nil end
 	local _, message, code = marker.confirm(run.policy.marker, f.cluster.id,
 		{ facts = f, state = run.state, create = true, replaces = name_takeover.inherited(run, f) })
-	if run.once("marker confirmation", message) then
+	if once.per_policy(run, "marker confirmation", message) then
 		log.warn(("%s. etcd keeps running, but the guard against a second bootstrap (policy key `marker`) "
 			.. "was not updated"):format(message))
 	end

@@ -4,6 +4,7 @@
 local etcd = require "core.etcd"
 local lazy = require "util.lazy"
 local log = require "core.log"
+local once = require "util.once"
 local private = require "util.private"
 local state_file = require "util.state_file"
 local tables = require "util.tables"
@@ -93,7 +94,7 @@ function origin.publish(run, record)
 		record.unpublished = nil
 		origin.save(run.state, record) -- if this fails, the record is only published again
 	end
-	if run.once("timeline record", not ok and code ~= "gate" and message or nil) then
+	if once.per_policy(run, "timeline record", not ok and code ~= "gate" and message or nil) then
 		log.warn(("cannot record cluster %s in the backup store %s: %s. Old members cannot tell yet that it replaces their "
 			.. "cluster; `supervise` and `finish` will retry"):format(record.cluster_id, store.what, message))
 	end

@@ -8,6 +8,7 @@ local etcd = require "core.etcd"
 local gate = require "core.gate"
 local lazy = require "util.lazy"
 local log = require "core.log"
+local once = require "util.once"
 local private = require "util.private"
 local standing = require "standing.standing"
 local task = require "util.task"
@@ -73,7 +74,7 @@ local function read_history(run, records)
 		history, message = catalog.within(TIMEOUT, policy.backup.to, { records = records, cache = state_of(run).catalog })
 	end
 	message = message or history and history.unreadable
-	if run.once("ancestry", message) then
+	if once.per_policy(run, "ancestry", message) then
 		log.warn(("cannot tell whether one of the responding clusters has replaced another: %s"):format(message))
 	end
 	local seen = marking and marking:join()

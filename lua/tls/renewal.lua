@@ -8,6 +8,7 @@ local keypair = require "tls.keypair"
 local log = require "core.log"
 local maintenance = require "config.maintenance"
 local task = require "core.task"
+local once = require "util.once"
 local trust = require "tls.trust"
 local private = require "util.private"
 
@@ -99,7 +100,7 @@ end
 local function log_report(run, report)
 	local obstacle = report.failed or report.waiting
 	if report.renewed then log.info(report.renewed) end
-	if run.once("renewal", obstacle) then log.warn("cannot obtain a TLS certificate: " .. obstacle) end
+	if once.per_policy(run, "renewal", obstacle) then log.warn("cannot obtain a TLS certificate: " .. obstacle) end
 end
 
 local function ensure_loadable(run)
@@ -110,13 +111,13 @@ local function ensure_loadable(run)
 		.. "reject it, so fix the certificate error "
 		.. "logged above%s"):format(run.supervisor and "" or ", then restart the service")
 		or "etcd cannot start without a TLS certificate, and writing a temporary certificate failed: " .. message
-	if run.once("placeholder", message) then log.warn(message) end
+	if once.per_policy(run, "placeholder", message) then log.warn(message) end
 end
 
 local function warn_if_unreadable(run)
 	local path = run.policy.etcd.tls.key
 	local key, data = fs.stat(path), run.place.path and fs.stat(run.place.path, { follow = true })
-	if key and data and key.uid == 0 and data.uid ~= 0 and run.once("key owner", true) then
+	if key and data and key.uid == 0 and data.uid ~= 0 and once.per_policy(run, "key owner", true) then
 		log.warn(("only root can read %s, but the data directory belongs to uid %d, so etcd may be unable to load the key; "
 			.. "set the policy key etcd.tls.issue.dir to a directory that etcd's user owns"):format(path, data.uid))
 	end

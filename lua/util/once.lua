@@ -1,5 +1,7 @@
 -- once.lua - says a thing once: a text is news only when it differs from what was last said about the same matter.
 -- SPDX-License-Identifier: MIT
+local private = require "util.private"
+
 local once = {}
 
 -- A memory of what was said.  The function that is returned takes a key, which names the matter, and the text, and
@@ -13,6 +15,18 @@ function once.new()
 		said[key] = text
 		return news
 	end
+end
+
+local memory_of = private(function() return { is_news = once.new() } end)
+
+---Returns whether to log a warning about a lasting condition. Unlike `run.once`, all runs of one loaded policy share
+---the memory, because a supervisor begins a new run whenever etcd starts or exits.
+---@param run Run
+---@param key string
+---@param text any  nil once the condition has ended
+---@return boolean
+function once.per_policy(run, key, text)
+	return memory_of(run.configured or run.policy).is_news(key, text)
 end
 
 once.RELAPSE = 600 -- seconds within which a fault that returns counts as the same

@@ -47,6 +47,19 @@ describe("version.ask", function()
 		here:remove()
 	end)
 
+	it("warns of an unknown version once for each loaded policy, however many runs a supervisor begins", function()
+		local configured = run.policy
+		ask()
+		run = { policy = configured, state = run.state, once = once.new() }
+		ask()
+		run = { policy = { etcd = {}, exec = configured.exec }, configured = configured, state = run.state, once = once.new() }
+		ask()
+		assert.equal(1, warned)
+		run = { policy = { etcd = {}, exec = configured.exec }, state = run.state, once = once.new() }
+		ask()
+		assert.equal(2, warned)
+	end)
+
 	it("asks the program that exec names, once for a run and once for a file", function()
 		program("etcd", "etcd Version: 3.5.16")
 		assert.same({ "3.5.16", "3.5.16" }, { ask(), ask() })

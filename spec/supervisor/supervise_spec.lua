@@ -51,7 +51,7 @@ local function machine(says)
 			enter = function(_, _, _, _, supervisor)
 				if says.broken then return nil, 1, says.broken end
 				m.at_work = true
-				return { supervisor = supervisor, once = once.new() }
+				return { policy = {}, supervisor = supervisor, once = once.new() }
 			end,
 			hand_over = function(run)
 				if says.lacking then return table.unpack(says.lacking, 1, 3) end

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local etcd_version = require "etcd.version"
 local log = require "core.log"
+local once = require "util.once"
 local variables = require "launch.variables"
 
 local guessed_version = {}
@@ -26,7 +27,7 @@ function guessed_version.relax(run, f, path)
 	local problem = unfit or f.data_dir.unready
 	if unfit then f.me.etcd_version = nil end
 	f.data_dir.unready = nil
-	if problem and run.once("guessed version", problem) then
+	if problem and once.per_policy(run, "guessed version", problem) then
 		log.warn(("%s is etcd %s, but %s. Continuing, because the policy has no `exec` and another etcd may be started; "
 			.. "set the policy key `etcd.version` to that one's version to enforce this check"):format(path, version, problem))
 	end

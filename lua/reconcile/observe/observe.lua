@@ -25,6 +25,7 @@ local multihomed = require "reconcile.observe.multihomed"
 local names = require "reconcile.observe.hostnames"
 local neighbours = later "facts.neighbours"
 local observers = require "reconcile.observers"
+local once = require "util.once"
 local private = require "util.private"
 local oddities = later "facts.peer_urls"
 local partial_list = later "reconcile.observe.partial_list"
@@ -120,7 +121,7 @@ local function cancel_timers(run, f)
 	command.records = command.records or run.records
 	if not (command.records and run.state.readonly) then return end
 	local ok, message, code = states.amend(run.state.dir, function(stored) journal.note_alive(stored, f) end)
-	if not ok and code ~= "conflict" and run.once("cancelled timers", message) then
+	if not ok and code ~= "conflict" and once.per_policy(run, "cancelled timers", message) then
 		log.warn("cannot cancel the grace period of a member that is alive: " .. message)
 	end
 end
@@ -200,7 +201,9 @@ local function assume_identity(run, f)
 	names.lead_home(run, f)
 	obtain_certificate(run, f)
 	if f.me.peer_urls[1] and run.once("certificates", true) then
-		for _, text in ipairs(certificates.misnamed(run.policy.etcd, f.me)) do log.warn(text) end
+		for _, text in ipairs(certificates.misnamed(run.policy.etcd, f.me)) do
+			if once.per_policy(run, text, true) then log.warn(text) end
+		end
 	end
 	peer_names.apply(run, f)
 end

@@ -9,6 +9,7 @@ local net = require "core.net"
 local serve = require "core.serve"
 local facts = require "facts.clusters"
 local identity = require "facts.identity"
+local once = require "util.once"
 local private = require "util.private"
 local rollcall = require "facts.rollcall"
 
@@ -85,14 +86,14 @@ local function start_answering(run, f)
 	calling.stop(run)
 	state_of(run).url = url.url
 	local secure = url.scheme == "https"
-	if secure and not (tls.verify and not tls.peer_auto) and run.once("forged roll call", true) then
+	if secure and not (tls.verify and not tls.peer_auto) and once.per_policy(run, "forged roll call", true) then
 		log.warn("peer certificates are not verified, so any host on this network can impersonate a node during "
 			.. "bootstrap. In the policy key `etcd.tls`, set `peer_ca`, and remove `peer_auto` and `verify = "
 			.. "false` if present")
 	end
 	local server, why, code = calling.listen(run, f, {})
 	state_of(run).server, state_of(run).taken = server, code == "conflict" and why or nil
-	if run.once("deaf", not server and why or nil) then
+	if once.per_policy(run, "deaf", not server and why or nil) then
 		log.warn(("%s. A new cluster cannot form until this node can answer the other nodes on "
 			.. "etcd's peer port"):format(why))
 	end

@@ -10,6 +10,7 @@ local etcd = require "core.etcd"
 local gateway = require "etcd.gateway"
 local last = require "backup.last"
 local log = require "core.log"
+local once = require "util.once"
 local origin = require "standing.origin"
 local policy_command = require "config.command"
 local private = require "util.private"
@@ -58,7 +59,7 @@ end
 
 local function report(run, meta, message)
 	if meta and math.type(meta.taken) == "integer" then last.write(run.policy.state_dir, backups.name(meta), meta) end
-	if run.once("first backup", message) then
+	if once.per_policy(run, "first backup", message) then
 		log.warn(("the restored cluster has no backup yet: %s; fix that, then run "
 			.. "`etcd-bootstrap backup`"):format(message))
 	end

@@ -5,6 +5,7 @@ local etcd = require "core.etcd"
 local exchange = require "restore.order.exchange"
 local json = require "core.json"
 local log = require "core.log"
+local once = require "util.once"
 local order_file = require "standing.order_file"
 local orders = require "standing.orders"
 local private = require "util.private"
@@ -40,7 +41,9 @@ function follower.record(run, f, heard, has_quorum)
 	local merged = orders.merge(known, heard, cluster_id, has_quorum)
 	if json.encode(merged) ~= json.encode(known) then
 		local ok, message = order_file.write(run.state, merged)
-		if run.once("order", message) then log.warn(("this node cannot take part in a restore: %s"):format(message)) end
+		if once.per_policy(run, "order", message) then
+			log.warn(("this node cannot take part in a restore: %s"):format(message))
+		end
 		if ok then announce(known, merged, cluster_id) end
 		if ok and known.order and not merged.order then succession.withdraw(run, f, known.order.successor) end
 	end

@@ -13,6 +13,7 @@ local intervention = require "supervisor.states.intervention"
 local last_good = require "supervisor.last_good"
 local lost_access = require "report.lost_access"
 local machine = require "supervisor.machine"
+local once = require "util.once"
 local plan = require "sdk.plan"
 local policies = require "config.load"
 local reconcile = require "reconcile.reconcile"
@@ -88,7 +89,7 @@ local function launch(node, turn)
 	if not (stands_by and turn.plan.exec) then node.standby:stop() end
 	local ok, message, code = startup.hand_over(run, turn)
 	if not ok and code ~= "missing" then return "broken", message end
-	if not ok and run.once("missing", message) then log.warn(tostring(message)) end
+	if not ok and once.per_policy(run, "missing", message) then log.warn(tostring(message)) end
 	return node.services.etcd.child and "started" or nil
 end
 
