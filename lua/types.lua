@@ -1314,6 +1314,21 @@ function x509.sign(request, key, ca, not_before, not_after) end
 ---@param role "node"|"client"|"any"|nil  "client": for client authentication only; "any": whatever it allows
 ---@return {pem: string, not_after: integer}|nil, string?, Code?  the chain without its root, and the earliest expiry
 function x509.verify(chain, ca, time, role) end
+--- Returns the CA certificates whose signatures link a chain's leaf to `ca`, from its issuer to the trusted one. They
+--- need not be valid, or allowed to sign; among several candidates, one that is valid at `time` is preferred.
+---@return Issuer[]|nil, string?, Code?
+function x509.issuers(chain, ca, time) end
+
+---@class Issuer  A usage is true if the certificate has it, or has no extension of that kind.
+---@field pem string
+---@field ca boolean  it has the basic constraint CA:TRUE
+---@field version_1 boolean  that version has no extensions
+---@field root boolean  it is self-signed
+---@field keyCertSign boolean
+---@field serverAuth boolean
+---@field clientAuth boolean
+---@field anyExtendedKeyUsage boolean
+---@field path_length integer?
 
 ---@class core.stream  util.stream adds the waiting
 local stream = {}

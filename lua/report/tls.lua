@@ -19,6 +19,9 @@ local REMEDIES = {
 	clock = "Check the clocks of this node and of the issuer",
 	restore = "Put the right file back; a running etcd needs no restart",
 	regenerate = auto_tls.ADVICE,
+	reissue_ca = "Reissue that CA certificate with its existing key and subject, as in "
+		.. "docs/runbooks/expired-certificates.md, and replace it in every file that holds it, on every node and client. "
+		.. "The certificates that it has signed stay valid. Restart each etcd whose CA file has changed",
 	reissue = "Install a certificate from the cluster's CA that covers this node's address and allows server and client "
 		.. "authentication; etcd needs no restart. If the CA file is the wrong one, correct it and restart etcd",
 }

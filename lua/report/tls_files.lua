@@ -26,7 +26,7 @@ local tables = require "util.tables"
 ---@field proven boolean?  of a suspect file: new peer connections will fail, so it is a fault already
 ---@field path string
 ---@field text string
----@field remedy "renew"|"chain"|"ca"|"issue"|"clock"|"restore"|"reissue"|"regenerate"
+---@field remedy "renew"|"chain"|"ca"|"issue"|"clock"|"restore"|"reissue"|"reissue_ca"|"regenerate"
 ---@field port "client"|"peer"|nil
 
 ---@alias SeenCertificate {not_before: integer, not_after: integer, renewed: boolean?}
@@ -86,10 +86,13 @@ end
 
 -- Returns what does not depend on the time. Of a CA bundle, the certificate that counts is the longest-lived one that
 -- has signed the chain, or else the longest-lived of all.
-local function analyze(cert, key, ca, role)
+local function analyze(cert, key, ca, role, now)
 	local chain, bundle, start = certificate_chain.needed(cert, ca), certificate_chain.parse(ca), 0
 	local result = { chain = chain }
 	if chain[1] and key then result.matches, result.key_error = crypto.matches(cert, key) end
+	if chain[1] and ca then
+		result.defect = certificate_chain.defect(cert, ca, math.floor(now), certificate_chain.USAGES[role])
+	end
 	for _, one in ipairs(chain) do start = math.max(start, one.not_before) end
 	table.sort(bundle, function(a, b) return a.not_after > b.not_after end)
 	result.anchor = bundle[1]
@@ -176,6 +179,22 @@ local function is_peer_client(policy, pair)
 	return pair.ca and (pair.dials_peers or pair.serves_peers and not separate)
 end
 
+-- Returns whether a CA certificate explains a failed verification. The fault is proven only for a peer certificate
+-- whose chain this node's own CA file rejects.
+local function check_issuers(scan, pair, defect)
+	if not defect then return false end
+	local tls = scan.policy.etcd.tls
+	local probed = (pair.port == "peer" and certificates.for_peers or certificates.for_clients)(tls).verify
+	if defect.openssl_only and not probed then return true end
+	local proven = pair.serves_peers and probed
+	if defect.usage == "clientAuth" then proven = is_peer_client(scan.policy, pair) end
+	local file = defect.trusted and pair.ca or pair.cert
+	report(scan, "suspect", file, "reissue_ca", ("the %s CA certificate in %s (%s) %s%s"):format(defect.kind, file.path,
+		defect.subject, defect.reason, defect.openssl_only and ", so OpenSSL rejects a chain that etcd accepts" or ""),
+		proven and not defect.openssl_only)
+	return true
+end
+
 -- The peers' CA files are unknown, so an issuer is proven wrong only if this node's own probes will reject it. Peers
 -- connect to the URL in the member list, which need not be the one that this node would register now.
 local function check_acceptance(scan, pair, found)
@@ -189,7 +208,7 @@ local function check_acceptance(scan, pair, found)
 	if leaf.lacks == "serverAuth" and verified or leaf.lacks == "clientAuth" and is_peer_client(scan.policy, pair) then
 		suspect("lacks the extended key usage " .. leaf.lacks, true)
 	end
-	if found.unverified then
+	if not check_issuers(scan, pair, found.defect) and found.unverified then
 		suspect(("fails verification against the CA in %s: %s"):format(pair.ca.path, found.unverified),
 			probed and found.untrusted)
 	end
@@ -215,7 +234,7 @@ local function check_pair(scan, pair)
 	local cert, key, ca = read(scan, pair.cert), read(scan, pair.key), read(scan, pair.ca)
 	local role = pair.url and "node" or "client"
 	local digest = crypto.sha256(table.concat({ cert or "", key or "-", ca or "", role }, "\0"))
-	local found = scan.analyses[digest] or last.analyses[digest] or analyze(cert, key, ca, role)
+	local found = scan.analyses[digest] or last.analyses[digest] or analyze(cert, key, ca, role, scan.now)
 	scan.analyses[digest], scan.port = found, pair.port
 	if found.anchor then
 		check_dates(scan, pair.ca, found.anchor, "ca")

@@ -3,6 +3,7 @@
 -- etcd reads the certificate and then the key at every handshake, so no way of replacing both is atomic for it.
 -- A renewal therefore keeps the key and replaces only the certificate.
 -- SPDX-License-Identifier: MIT
+local certificate_chain = require "etcd.certificate_chain"
 local certificates = require "etcd.certificates"
 local crypto = require "core.crypto"
 local fs = require "core.fs"
@@ -61,7 +62,7 @@ function keypair.verify(chain, key, ca, now, what, ca_path)
 	if leaf.not_before > now then
 		return nil, ("%s is not valid before %s; check the system clock"):format(what, keypair.date(leaf.not_before))
 	end
-	local path, message = x509.verify(chain, ca, math.floor(now))
+	local path, message = certificate_chain.verify(chain, ca, math.floor(now), "node")
 	if not path and not crypto.certificate(ca) then
 		return nil, ("the CA file %s (policy key etcd.tls.issue.ca_cert) contains no PEM certificate"):format(ca_path)
 	end

@@ -3,6 +3,7 @@
 -- A private key is never replaced or deleted, and nothing is written until the certificate has been verified. A
 -- renewal keeps the key, so that one rename replaces the pair for a running program.
 -- SPDX-License-Identifier: MIT
+local certificate_chain = require "etcd.certificate_chain"
 local certificates = require "etcd.certificates"
 local crypto = require "core.crypto"
 local fs = require "core.fs"
@@ -138,7 +139,7 @@ local function sign(order, key)
 	request, message = x509.request(key, order.hosts, order.common_name, order.role)
 	if request then pem, message = x509.sign(request, ca and ca.key or key, ca and ca.pem, now - BACKDATE, not_after) end
 	if not pem or not ca then return pem, message end
-	local chain, problem = x509.verify(pem, ca.pem, now, order.role --[[@as "client"|"node"]])
+	local chain, problem = certificate_chain.verify(pem, ca.pem, now, order.role --[[@as "client"|"node"]])
 	if not chain then return refuse("%s cannot serve as the CA of this certificate: %s", ca.path, problem) end
 	return chain.pem
 end

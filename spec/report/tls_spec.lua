@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
 local clusters = require "facts.clusters"
+local keypair = require "tls.keypair"
 local permissions = require "report.permissions"
 local problems = require "report.problems"
 local proc = require "core.proc"
@@ -240,6 +241,97 @@ describe("certificate problems", function()
 			assert.equal("", reported(1))
 			policy.etcd.extra, policy.etcd.tls.peer_ca = {}, nil
 			assert.equal("", reported(1))
+		end)
+
+		describe("with a defective CA certificate", function()
+			local CA_FLAG = "basicConstraints=critical,CA:TRUE"
+
+			-- Without a parent, it is a root. `renewed` supplies the key.
+			local function issuer(name, parent, extensions, renewed)
+				local new = { key = renewed and renewed.key or x509.key() }
+				local argv = { "openssl", "req", "-x509", "-config", "/dev/null", "-key", here:write("new.key", new.key),
+					"-subj", "/CN=" .. name, "-days", "800", "-addext", "subjectKeyIdentifier=hash", timeout = 20 }
+				local function append(...) table.move({ ... }, 1, select("#", ...), #argv + 1, argv) end
+				if parent then append("-CA", here:write("by.crt", parent.pem), "-CAkey", here:write("by.key", parent.key)) end
+				for extension in extensions:gmatch "%S+" do append("-addext", extension) end
+				new.pem = assert(proc.run(argv)).stdout
+				return new
+			end
+
+			local function trust(pem) policy.etcd.tls.peer_ca = here:write("peer_ca", pem) end
+
+			for _, case in ipairs {
+				{ "basicConstraints=CA:FALSE", "lacks the basic constraint CA:TRUE" },
+				{ "keyUsage=keyCertSign", "lacks the basic constraint CA:TRUE" },
+				{ CA_FLAG .. " keyUsage=digitalSignature", "lacks the key usage keyCertSign" },
+				{ CA_FLAG .. " extendedKeyUsage=serverAuth", "lacks the extended key usage clientAuth" },
+				{ CA_FLAG .. " extendedKeyUsage=clientAuth", "lacks the extended key usage serverAuth" },
+				{ CA_FLAG .. " extendedKeyUsage=codeSigning", "lacks the extended key usage serverAuth and clientAuth" },
+			} do
+				it("name the CA certificate, its file and the reason for " .. case[1], function()
+					local function check(subject)
+						assert.matches(("^certificate%%-invalid [^;\n]*: %s %s$"):format(subject, case[2]), reported(1))
+					end
+					local bad = issuer("bad", ca, case[1])
+					install(leaf(0, 365, bad) .. bad.pem)
+					check "the intermediate CA certificate in %S+/peer %(CN = bad%)"
+					install(leaf(0, 365, bad))
+					trust(ca.pem .. bad.pem)
+					check "the intermediate CA certificate in %S+/peer_ca %(CN = bad%)"
+					local root = issuer("root", nil, case[1])
+					install(leaf(0, 365, root))
+					trust(root.pem)
+					check "the root CA certificate in %S+/peer_ca %(CN = root%)"
+				end)
+			end
+
+			it("name the CA certificate whose path length is exceeded, unless it is above the trusted one", function()
+				local upper = issuer("upper", ca, CA_FLAG .. ",pathlen:0")
+				local lower = issuer("lower", upper, CA_FLAG)
+				install(leaf(0, 365, upper) .. upper.pem)
+				assert.equal("", reported(1))
+				install(leaf(0, 365, lower) .. lower.pem .. upper.pem)
+				assert.matches("%(CN = upper%) has the path length constraint 0, but 1 intermediate CA below it$", reported(1))
+				trust(ca.pem .. lower.pem)
+				assert.equal("", reported(1))
+			end)
+
+			it("exclude a CA certificate that is not in the chain, or that allows what is needed", function()
+				local good = issuer("good", ca, CA_FLAG .. " keyUsage=keyCertSign extendedKeyUsage=serverAuth,clientAuth")
+				local other = issuer("other", ca, "basicConstraints=CA:FALSE")
+				install(leaf(0, 365, good) .. other.pem .. good.pem)
+				trust(other.pem .. ca.pem)
+				fail("b", "refused")
+				f.now = NOW + 2 * DAY
+				assert.matches("^probe%-failed", reported(1))
+			end)
+
+			it("exclude client authentication if etcd connects to its peers with another certificate", function()
+				local server = issuer("server", ca, CA_FLAG .. " extendedKeyUsage=serverAuth")
+				policy.etcd.extra.ETCD_PEER_CLIENT_CERT_FILE = here:write("dial", leaf(0, 365))
+				install(leaf(0, 365, server) .. server.pem)
+				assert.equal("", reported(1))
+			end)
+
+			it("blame what only OpenSSL rejects once a probe that verifies has failed", function()
+				local any = issuer("bad", ca, CA_FLAG .. " extendedKeyUsage=anyExtendedKeyUsage")
+				local unsigning = issuer("bad", ca, CA_FLAG .. " keyUsage=cRLSign", any)
+				for _, chain in ipairs { any.pem, unsigning.pem .. issuer("bad", ca, CA_FLAG, any).pem } do
+					install(leaf(0, 365, any) .. chain)
+					f.probes.a.peer_tls, policy.etcd.tls.verify = nil, true
+					assert.equal("", reported(1))
+					fail("a", "invalid")
+					assert.matches("%(CN = bad%) lacks .*etcd accepts", reported(1))
+					policy.etcd.tls.verify = false
+					assert.not_matches("CN = bad", reported(1))
+				end
+			end)
+
+			it("are the reason for refusing an issued certificate", function()
+				local bad = issuer("bad", ca, CA_FLAG .. " extendedKeyUsage=serverAuth")
+				local _, message = keypair.verify(leaf(0, 365, bad) .. bad.pem, key, ca.pem, NOW + DAY, "it", "/ca")
+				assert.matches("the intermediate CA certificate (CN = bad) lacks the extended key usage clientAuth", message, 1, true)
+			end)
 		end)
 
 		it("exclude an address that the member list does not have", function()

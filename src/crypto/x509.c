@@ -18,6 +18,7 @@
 #include <time.h>
 
 #define SERIAL_BITS 127
+#define NO_CERTIFICATE "no PEM certificate found; expected a BEGIN CERTIFICATE block"
 #define NO_CA                                                                                      \
 	"the file in etcd.tls.issue.ca_cert contains no PEM certificate; expected a BEGIN "        \
 	"CERTIFICATE block"
@@ -180,8 +181,8 @@ static X509 *find_issuer(const struct scope *s)
 	return NULL;
 }
 
-/* Returns NULL, or why the chain is invalid for this purpose. */
-static const char *verify(struct scope *s, int purpose, time_t at)
+/* Returns NULL, or why the chain is invalid for this purpose.  `judge` may excuse errors. */
+static const char *verify(struct scope *s, int purpose, time_t at, X509_STORE_CTX_verify_cb judge)
 {
 	X509_STORE_CTX_free(s->verifier);
 	s->verifier = X509_STORE_CTX_new();
@@ -194,6 +195,8 @@ static const char *verify(struct scope *s, int purpose, time_t at)
 	/* Like etcd, accept an intermediate CA as a trust anchor, and reject SHA-1. */
 	X509_STORE_CTX_set_flags(s->verifier, X509_V_FLAG_PARTIAL_CHAIN);
 	X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(s->verifier), 1);
+	if (judge)
+		X509_STORE_CTX_set_verify_cb(s->verifier, judge);
 	if (X509_verify_cert(s->verifier) == 1)
 		return NULL;
 	int error = X509_STORE_CTX_get_error(s->verifier);
@@ -209,6 +212,16 @@ static const char *verify(struct scope *s, int purpose, time_t at)
 		return s->why;
 	}
 	return X509_verify_cert_error_string(error);
+}
+
+/* Accepts a chain whose signatures lead to a trusted certificate, whatever its CAs may sign. */
+static int excuse_constraints(int ok, X509_STORE_CTX *verifier)
+{
+	int error = X509_STORE_CTX_get_error(verifier);
+
+	return ok || error == X509_V_ERR_INVALID_CA || error == X509_V_ERR_KEYUSAGE_NO_CERTSIGN ||
+	       error == X509_V_ERR_PATH_LENGTH_EXCEEDED || error == X509_V_ERR_CERT_HAS_EXPIRED ||
+	       error == X509_V_ERR_CERT_NOT_YET_VALID;
 }
 
 static int push_output(lua_State *L, struct scope *s)
@@ -240,6 +253,34 @@ static int push_chain(lua_State *L, struct scope *s)
 	lua_setfield(L, -2, "pem");
 	put_integer(L, "not_after", not_after);
 	return 1;
+}
+
+static void put_flag(lua_State *L, const char *key, uint32_t bits)
+{
+	lua_pushboolean(L, bits != 0);
+	lua_setfield(L, -2, key);
+}
+
+/* OpenSSL gives every bit of a usage if the certificate lacks that extension. */
+static bool push_issuer(lua_State *L, struct scope *s, X509 *x)
+{
+	uint32_t flags = X509_get_extension_flags(x), usage = X509_get_extended_key_usage(x);
+
+	if (BIO_reset(s->out) != 1 || !PEM_write_bio_X509(s->out, x))
+		return false;
+	lua_createtable(L, 0, 9);
+	push_output(L, s);
+	lua_setfield(L, -2, "pem");
+	put_flag(L, "ca", flags & EXFLAG_CA);
+	put_flag(L, "version_1", flags & EXFLAG_V1);
+	put_flag(L, "root", flags & EXFLAG_SS);
+	put_flag(L, "keyCertSign", X509_get_key_usage(x) & KU_KEY_CERT_SIGN);
+	put_flag(L, "serverAuth", usage & (XKU_SSL_SERVER | XKU_SGC));
+	put_flag(L, "clientAuth", usage & XKU_SSL_CLIENT);
+	put_flag(L, "anyExtendedKeyUsage", usage & XKU_ANYEKU);
+	if (X509_get_pathlen(x) >= 0)
+		put_integer(L, "path_length", X509_get_pathlen(x));
+	return true;
 }
 
 /* Push the name as text, "" for one that is neither a host name nor an address. */
@@ -356,14 +397,35 @@ static int x509_verify(lua_State *L)
 	struct scope *s = push_scope(L, 4);
 
 	if (!(s->chain = read_certificates(input(L, s, 1))))
-		return fail(
-		    L, "parse", "no PEM certificate found; expected a BEGIN CERTIFICATE block");
+		return fail(L, "parse", NO_CERTIFICATE);
 	if (!(s->trusted = read_certificates(input(L, s, 2))))
 		return fail(L, "parse", NO_CA);
-	const char *problem = use == NODE ? verify(s, X509_PURPOSE_SSL_SERVER, at) : NULL;
+	const char *problem = use == NODE ? verify(s, X509_PURPOSE_SSL_SERVER, at, NULL) : NULL;
 	if (!problem)
-		problem = verify(s, use == ANY ? 0 : X509_PURPOSE_SSL_CLIENT, at);
+		problem = verify(s, use == ANY ? 0 : X509_PURPOSE_SSL_CLIENT, at, NULL);
 	return problem ? fail(L, "tls", "%s", problem) : push_chain(L, s);
+}
+
+/* x509.issuers(chain, ca, time) -> {{pem=, ca=, ...}, ...} | nil, message, code */
+static int x509_issuers(lua_State *L)
+{
+	time_t at = luaL_checkinteger(L, 3);
+	struct scope *s = push_scope(L, 3);
+
+	if (!(s->chain = read_certificates(input(L, s, 1))) ||
+	    !(s->trusted = read_certificates(input(L, s, 2))))
+		return fail(L, "parse", NO_CERTIFICATE);
+	const char *problem = verify(s, 0, at, excuse_constraints);
+	if (problem)
+		return fail(L, "tls", "%s", problem);
+	STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(s->verifier);
+	lua_newtable(L);
+	for (int i = 1; i < sk_X509_num(chain); i++) {
+		if (!push_issuer(L, s, sk_X509_value(chain, i)))
+			return failed(L, "tls", "OpenSSL cannot encode a CA certificate as PEM");
+		list_append(L, -2);
+	}
+	return 1;
 }
 
 /* crypto.certificate(pem) -> {subject=, names=, not_before=, not_after=, lacks=}
@@ -448,6 +510,7 @@ int luaopen_core_x509(lua_State *L)
 		{ "request", x509_request },
 		{ "sign", x509_sign },
 		{ "verify", x509_verify },
+		{ "issuers", x509_issuers },
 		{ NULL, NULL },
 	};
 

@@ -176,6 +176,13 @@ static const char *explain_verify(const struct transfer *t, char *why, size_t n)
 		 verified == X509_V_ERR_CERT_NOT_YET_VALID)
 		fit(why, n, "the server's certificate is not trusted: %s",
 		    X509_verify_cert_error_string(verified));
+	else if (verified == X509_V_ERR_INVALID_CA || verified == X509_V_ERR_INVALID_PURPOSE ||
+		 verified == X509_V_ERR_KEYUSAGE_NO_CERTSIGN ||
+		 verified == X509_V_ERR_PATH_LENGTH_EXCEEDED)
+		fit(why, n,
+		    "the server's certificate, or a CA certificate in its chain, does not allow "
+		    "this use: %s",
+		    X509_verify_cert_error_string(verified));
 	else if (verified != X509_V_OK && verified != X509_V_ERR_UNSPECIFIED)
 		fit(why, n, "the server's certificate is not trusted by any CA in %s: %s",
 		    t->tls->ca ? t->tls->ca : "the system CA store",

@@ -88,6 +88,33 @@ describe("the runbook for expired certificates", function()
 		kept.stop_all(w, "a")
 	end)
 
+	for extensions, reason in pairs {
+		["basicConstraints=CA:TRUE\nkeyUsage=digitalSignature"] = "lacks the key usage keyCertSign",
+		["basicConstraints=CA:TRUE\nextendedKeyUsage=serverAuth"] = "lacks the extended key usage clientAuth",
+	} do
+		world.it("reissues an intermediate CA certificate that " .. reason, function(w)
+			local dir, below = pki.self_issuing(w), pki.authority(w.root .. "/intermediate")
+			world.succeed("sh", "-ec", [[cd "$0"; cp ca.crt parent.crt; cp ca.key parent.key; cp "$1/ca.key" old.key
+				printf '%s\n' "$2" subjectKeyIdentifier=01:02:03 authorityKeyIdentifier=keyid >wrong
+				openssl x509 -in "$1/ca.crt" -CA ca.crt -CAkey ca.key -extfile wrong -days 365 -out old.crt
+				cp old.crt "$1/ca.crt"]], dir, below, extensions)
+			pki.issue(below, "node", { w:address "a", "127.0.0.1" })
+			local function install(name)
+				world.write(dir .. "/node.crt", world.read(below .. "/node.crt") .. world.read(dir .. "/" .. name))
+			end
+			install "old.crt"
+			w.etcd.scheme, w.etcd.peer_scheme = "'https'", "'https'"
+			w.etcd.tls = ([[{ ca = "@/ca.crt", cert = "@/node.crt", key = %q, peer_ca = "@/ca.crt", peer_cert = "@/node.crt",
+				peer_key = %q }]]):format(below .. "/node.key", below .. "/node.key"):gsub("@", dir)
+			w:list { "a" }
+			w:boot("a"):says "serving client traffic securely"
+			await_status(w, 3, "the intermediate CA certificate in %S+/node.crt %(CN = intermediate%) " .. reason)
+			assert.equal(0, follow(w, "A CA certificate that may not sign").status)
+			install "new.crt"
+			await_status(w, 0, " healthy")
+		end)
+	end
+
 	world.it("renews an issued certificate that expired during a pause", function(w)
 		pki.self_issuing(w, "lifetime = 5")
 		kept.founded(w, "a")
