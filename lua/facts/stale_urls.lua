@@ -41,19 +41,44 @@ local function is_stale(f, member, instance, probe)
 	return serves_peers(probe) or is_loopback(member.peer_urls[1])
 end
 
+local function update_command(member, probe)
+	local secure = (probe.client_url or ""):find "^https:"
+	return ("run `etcdctl member update %s --peer-urls=%s%s`%s"):format(etcd.hex(member.id), probe.peer_url,
+		probe.client_url and " --endpoints=" .. probe.client_url or "",
+		secure and " with etcdctl's flags for your TLS certificates" or "")
+end
+
+-- A node with hidden data cannot prove whose data it has, so it updates no URL. Some etcd versions turn a learner into
+-- a voter when it is updated.
+local function manual_update(member, instance, probe)
+	return ("make sure that no other etcd runs as that member, %sand %s"):format(member.learner
+		and ("promote it with `etcd-bootstrap finish` on %s, "):format(instance.id) or "", update_command(member, probe))
+end
+
 -- Before a start, the update needs quorum without this member, which two voters do not have.
-local function remedy(f, member, instance, probe)
-	local voters = #clusters.voters(f.cluster)
-	if instance.id == f.me.id and f.me.uncovered then return f.me.uncovered end
-	if voters > 2 or member.learner then
+local function visible_data_remedy(f, member, instance)
+	if #clusters.voters(f.cluster) > 2 or member.learner then
 		return ("restart etcd through etcd-bootstrap on %s while the other voters are healthy"):format(instance.id)
-	elseif not serves_peers(probe) then
-		return ("stop etcd on %s, and start it through etcd-bootstrap"):format(instance.id)
-	elseif voters == 2 then
-		return ("run `etcdctl member update %s --peer-urls=%s`"):format(etcd.hex(member.id), probe.peer_url)
 	end
 	return ("run `etcd-bootstrap finish` on %s, or let its supervisor update the URL. If the policy has a backup "
 		.. "store, that must be writable, because the node first asks there whether it is a copy"):format(instance.id)
+end
+
+-- Another node's policy is unknown here, but the manual update works under any.
+local function remedy(f, member, instance, probe)
+	local voters, here = #clusters.voters(f.cluster), instance.id == f.me.id
+	local hidden = f.data_dir.state == "hidden"
+	if here and f.me.uncovered then return f.me.uncovered end
+	if not serves_peers(probe) and (hidden or voters <= 2 and not member.learner) then
+		return ("stop etcd on %s, and start it through etcd-bootstrap"):format(instance.id)
+	elseif hidden then
+		return "with etcd.data_dir = false, a restart does not update it, so " .. manual_update(member, instance, probe)
+	elseif voters == 2 and not member.learner then
+		return update_command(member, probe)
+	end
+	local text = visible_data_remedy(f, member, instance)
+	if here or not serves_peers(probe) then return text end
+	return ("%s. If that node has etcd.data_dir = false, instead %s"):format(text, manual_update(member, instance, probe))
 end
 
 ---Returns the stale peer URLs of the cluster with quorum.

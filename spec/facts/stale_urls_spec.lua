@@ -32,6 +32,22 @@ describe("a stale peer URL", function()
 		end)
 	end
 
+	it("is left to etcdctl if the data is hidden, because then no restart or supervisor updates it", function()
+		local function hide(f) f.data_dir = { state = "hidden" } end
+		for _, voters in ipairs { "a", "ab", "abc" } do
+			for _, me in ipairs { "a", "d" } do
+				local advice = stale_urls.of(facts(me, voters, OLD, hide))[1].advice
+				assert.equal(("etcdctl member update 65 --peer-urls=%s --endpoints=http://%s:2379")
+					:format(build.url "a", build.address "a"), advice:match "`(.-)`")
+			end
+		end
+	end)
+
+	it("has advice for a node whose data may be hidden, on a node whose data is not", function()
+		assert.matches("data_dir = false, instead .*`etcdctl member update", stale_urls.of(facts("b", "abc", OLD))[1].advice)
+		assert.not_matches("etcdctl", stale_urls.of(facts("a", "abc", OLD))[1].advice)
+	end)
+
 	it("is reported for a packaged etcd whose peer port is closed", function()
 		assert.matches("stop etcd on i%-a", stale_urls.of(facts("d", "a", "http://localhost:2380", close_peer_port))[1].advice)
 	end)

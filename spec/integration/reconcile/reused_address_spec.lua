@@ -102,6 +102,51 @@ describe("with etcd.data_dir = false", function()
 		end)
 	end
 
+	for names, command in pairs { a = "run", ["a b c"] = "supervise" } do
+		world.it(("the advice updates the peer URL of a member of %s that has moved"):format(names), function(w)
+			w:founded(names)
+			w:must_put("a", "key", "value")
+			local id = w:members("a").by.a.id
+			hide_data(w)
+			assert.equal(0, w:beside("a", "run"):exit())
+			w:stop "a"
+			w.machines.a.address = w:address "spare"
+			w:list(names == "a" and { "a" } or { "a", "b", "c" })
+			w:boot("a", { verb = command })
+			local advised
+			for name in names:gmatch "%S+" do
+				local text = world.await_match("stale peer URL", function()
+					return select(2, output_of(w:beside(name, "diagnose")))
+				end)
+				advised = assert(text:match "what to do:[^`]*`(etcdctl [^`]*)`", text)
+			end
+			world.wait(function() return pcall(world.succeed, "sh", "-c", advised) end, 10, advised)
+			w:await_members("a", function(list) return list.by.a.peer == w:peer "a" end, 10, "the new peer URL")
+			w:converge(names)
+			world.invariant(assert.equal, id, w:members("a").by.a.id)
+			w:must_get("a", "key", "value")
+			assert.not_matches("stale", (select(2, output_of(w:beside("a", "diagnose")))))
+		end)
+	end
+
+	world.it("the advice promotes a learner that has moved, and updates its peer URL", function(w)
+		w:founded "a"
+		w:list { "a", "b" }
+		hide_data(w)
+		w:boot "b"
+		w:await_members("a", function(list) return list.by.b end, 30, "b has started")
+		w:stop "b"
+		w.machines.b.address = w:address "spare"
+		w:list { "a", "b" }
+		w:boot "b"
+		local text = world.await_match("stale peer URL", function() return select(2, output_of(w:beside("b", "diagnose"))) end)
+		local advised = assert(text:match "`etcd%-bootstrap finish` on b, and run `(etcdctl [^`]*)`", text)
+		assert.equal(0, w:beside("b", "finish"):exit())
+		world.wait(function() return pcall(world.succeed, "sh", "-c", advised) end, 10, advised)
+		w:await_members("a", function(list) return list.by.b.peer == w:peer "b" end, 10, "the new peer URL")
+		w:converge "a b"
+	end)
+
 	world.it("a node runs as a member of an unknown name only if it has that member's data", function(w)
 		w:founded "a b c"
 		w:must_put("a", "key", "value")
