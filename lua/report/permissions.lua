@@ -25,6 +25,7 @@ local task = require "util.task"
 ---@field owner_uid integer?
 ---@field mode string  octal
 ---@field remedy string?  how to get access, if more is known than that the user needs it
+---@field bare string?  the data, WAL or state directory, unless it visibly holds something: it may be unmounted
 ---@field lost boolean?  the supervisor had this access when it started etcd
 ---@field assumed "caller"|"owner"|nil  how the service's user was guessed
 
@@ -129,10 +130,18 @@ local function store_denial(policy, directory, uid)
 	return one
 end
 
-local function with_remedy(policy, one, uid)
-	if not one or not one.directory then return one end
-	one.remedy = one.owner_uid == uid and advise_recursive(policy, "chmod -R u+rwX", one.directory)
+local function local_remedy(policy, one, uid, missing)
+	if not one.directory then return missing and ("create %s for user %s"):format(one.wanted, one.user) or nil end
+	return one.owner_uid == uid and advise_recursive(policy, "chmod -R u+rwX", one.directory)
 		or permissions.hand_over(policy, one.user, one.directory)
+end
+
+local function with_remedy(policy, one, uid)
+	if not one or one.read_only then return one end
+	local directory = one.directory or one.wanted
+	local names = fs.list(directory)
+	one.remedy = local_remedy(policy, one, uid, select(3, fs.stat(directory, { follow = true })) == "missing")
+	one.bare = not (names and names[1]) and directory or nil
 	return one
 end
 
@@ -270,10 +279,13 @@ function permissions.describe(one)
 		return ("the lock %s, which belongs to %s, is not a regular file"):format(one.path, one.owner), "move it away"
 	end
 	local remedy = one.remedy or ("give user %s access to %s"):format(one.user, one.wanted)
+	if one.assumed == "caller" then
+		remedy = ("if the service runs as %s, %s; otherwise run this command as root"):format(one.user, remedy)
+	elseif one.assumed then
+		remedy = "unless the service runs as root, " .. remedy
+	end
 	return ("permission denied for user %s at %s, which belongs to %s and has mode %s"):format(one.user, one.path,
-		one.owner, one.mode), one.assumed == "caller"
-			and ("if the service runs as %s, %s; otherwise run this command as root"):format(one.user, remedy)
-			or one.assumed and "unless the service runs as root, " .. remedy or remedy
+		one.owner, one.mode), one.bare and mounts.advise_first(one.bare, remedy) or remedy
 end
 
 return permissions

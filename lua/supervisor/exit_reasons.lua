@@ -47,7 +47,8 @@ local RULES = {
 		"open [^\n]-%.pem: ", "open [^\n]-%.crt: ", "open [^\n]-%.key: " },
 	{ class = "permission", "failed to list data directory", "error listing data dir", "cannot access data directory" },
 	{ class = "permission", anywhere = true, "/[^%s\"]*: permission denied", "/[^%s\"]*: operation not permitted",
-		advice = "Give the user that runs etcd read and write access to that path" },
+		advice = "Check that the path's volume is mounted. Then give the user that runs etcd read and write access to that "
+			.. "path" },
 	{ class = "permission", "bind: permission denied",
 		advice = "For a port below 1024, give the etcd service CAP_NET_BIND_SERVICE" },
 	{ class = "crash", "cannot allocate memory", "too many open files", "file descriptor limit", "no locks available",
@@ -102,8 +103,8 @@ local ADVICE = {
 	flag = "Fix that setting where it is made: in the policy (`exec` or `etcd.extra`), in the unit's `ExecStart=`, or "
 		.. "in the ETCD_* environment variables",
 	certificate = "The policy key `etcd.tls` must name a readable PEM certificate and its matching key",
-	permission = "Check that the path is a directory on a working volume, and that the user that runs etcd is the "
-		.. "owner of DATA_DIR",
+	permission = "Check that the path is a directory on a mounted and working volume, and that the user that runs etcd "
+		.. "is the owner of DATA_DIR",
 	version = "If etcd's version has changed, reinstall the one that wrote this node's data",
 	data = "This node's data is damaged. If the other members have quorum, run `etcd-bootstrap repair`, or "
 		.. "move `member/` out of DATA_DIR to rejoin",

@@ -17,6 +17,7 @@ describe("the inspection of the permissions", function()
 		permissions = fresh("report.permissions", {
 			["core.fs"] = {
 				stat = function(path) return files[path], nil, not files[path] and "missing" or nil end, realpath = function() end,
+				list = function(path) return files[path] and (files[path].names or { "member" }) end,
 				read = function(path) return texts[path], nil, not texts[path] and "denied" or nil end,
 			},
 			["etcd.storage.ownership"] = { shared = function() end, directories = function() return { "/v/data", "/v/state" } end },
@@ -71,6 +72,21 @@ describe("the inspection of the permissions", function()
 		local denials = permissions.predict(policy)
 		assert.same({ "/v etcd root" }, describe_all(denials))
 		assert.is_nil(denials[1].directory)
+	end)
+
+	it("says to mount the volume before a missing or empty directory is created or handed over", function()
+		local function advice() return (select(2, permissions.describe(permissions.predict(policy, 7)[1]))) end
+		policy.etcd.extra.ETCD_WAL_DIR, files["/v/wal"] = "/v/wal", entry(7, "700")
+		for _, path in ipairs { "/v/data", "/v/wal", "/v/state" } do
+			local mount_first = ("^if %s belongs on a volume that is not mounted, mount that first"):format(path)
+			files[path] = nil
+			assert.matches(mount_first .. ".*Otherwise, create " .. path .. " for user etcd", advice())
+			files[path] = entry(0, "755")
+			assert.matches("^run `chown", advice())
+			files[path].names = {}
+			assert.matches(mount_first .. ".*Otherwise, run `chown", advice())
+			files[path] = entry(7, "700")
+		end
 	end)
 
 	it("allows what the group's bits or an ACL may allow", function()

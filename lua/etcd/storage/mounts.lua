@@ -10,6 +10,16 @@ function mounts.plain(dir)
 	return dir:match "^.*[^/]" or dir:sub(1, 1)
 end
 
+---Prefixes the advice to create a directory, or to make it writable, with the advice to mount its volume. A node
+---without its data and state directories looks new, and nothing need record that they were on a volume.
+---@param dir string
+---@param step string
+---@return string
+function mounts.advise_first(dir, step)
+	return ("if %s belongs on a volume that is not mounted, mount that first, because nodes that start without their "
+		.. "volumes can bootstrap an empty cluster. Otherwise, %s"):format(dir, step)
+end
+
 local function unescape(word)
 	return mounts.plain((word:gsub("\\([0-3][0-7][0-7])", function(octal) return string.char(tonumber(octal, 8)) end)))
 end

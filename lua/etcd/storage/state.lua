@@ -11,6 +11,7 @@ local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
 local guarded = require "util.guarded"
+local mounts = require "etcd.storage.mounts"
 local ownership = require "etcd.storage.ownership"
 local root_state = require "etcd.storage.root_state"
 local shell = require "util.shell"
@@ -235,7 +236,8 @@ State.__close = State.close
 local function claim_dir(dir, policy)
 	local fine, why, code = ownership.mkdir(dir, policy and policy.etcd.data_dir)
 	if code == "denied" then
-		why = ("%s; create the state directory for this user, or set the policy key `state_dir`"):format(why)
+		why = ("%s; %s"):format(why,
+			mounts.advise_first(dir, "create the state directory for this user, or set the policy key `state_dir`"))
 	end
 	if not fine then return nil, why, code == "conflict" and "io" or code end -- a conflict is the lock's
 	local lock
