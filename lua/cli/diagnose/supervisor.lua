@@ -35,7 +35,7 @@ local function validate(object, running)
 	local denied = json.list {} --[[@as table]]
 	for _, entry in ipairs(running and status.denied or {}) do
 		local one = pick(entry, { path = S, wanted = S, directory = S, read_only = B, user = S, owner = S, mode = S,
-			backups = B, lost = B, remedy = S })
+			backups = B, lost = B, remedy = S, bare = S })
 		denied[#denied + 1] = one.path and one or nil
 	end
 	status.running, status.jobs, status.denied = running, jobs, denied[1] and denied

@@ -97,6 +97,23 @@ describe("an unprivileged etcd", function()
 		assert_usable(w)
 	end)
 
+	world.it("is told to mount the volume before it is told to create a missing directory", function(w)
+		add_users(w)
+		local data = w:machine("a").data
+		w.policy.output = false
+		local run = w:boot("a", { wrap = as_etcd(w) })
+		assert.not_equal(0, run:exit(30))
+		assert.matches("mount that first[^\n]*create the state directory", run:log())
+		assert(fs.mkdir(data .. ".state", { owner = "4001", mode = "0700" }))
+		assert.matches("mount that first.*create " .. data:gsub("%p", "%%%0"), diagnose(w))
+		supervise(w)
+		world.wait(function()
+			return tables.find((kept.status(w, "a") or {}).problems, "cause", "permission-denied")
+		end, 20, "the data directory is denied")
+		assert.matches("mount that first.*create " .. data:gsub("%p", "%%%0"), diagnose(w))
+		w:stop "a"
+	end)
+
 	for name, half_done in pairs { ["a new volume"] = false, ["a chown that has missed `member`"] = true } do
 		world.it("starts after the one command that is advised for " .. name, function(w)
 			add_users(w)
