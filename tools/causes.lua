@@ -8,7 +8,7 @@ local oracle = require "tools.chaos.oracle.causes"
 local tables = require "util.tables"
 
 local FIELDS = tables.set [[cause meaning runbook severity subject explains expected logged external escalates in_tables
-	commands_only prevents_start variants]]
+	commands_only leads symptom prevents_start variants]]
 local SEVERITIES = tables.set "critical warning notice"
 
 local errors = {}

@@ -8,8 +8,8 @@ local tables = require "util.tables"
 local alarms = {}
 
 ---The advice for a database that is full, or nearly so.
-alarms.FREE_SPACE = "discard the keys' history with `etcdctl compact REVISION`, where `etcdctl get / -w fields` shows the "
-	.. "revision, or raise --quota-backend-bytes; then run etcd-bootstrap defrag"
+alarms.FREE_SPACE = "compact the history, which discards the keys' old versions (`etcdctl compact REVISION`, with the "
+	.. "revision that `etcdctl get / -w fields` shows), or raise --quota-backend-bytes; then run etcd-bootstrap defrag"
 
 local MEANS = {
 	CORRUPT = "the member's data differs from the other members', so etcd rejects writes",

@@ -84,8 +84,8 @@ end
 
 local CONDITIONS = tables.set "Also If Once Only Otherwise To Unless"
 
----Splits advice into steps. A sentence begins a step only if it has its own condition, so that no step is separated from
----its precondition or its warning.
+---Splits advice into steps. A sentence begins a step only if it has its own condition, so that no step is separated
+---from its precondition or its warning.
 ---@param text string
 ---@return string[]
 function attribution.steps(text)

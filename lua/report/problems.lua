@@ -153,7 +153,7 @@ function problems.of(situation)
 end
 
 ---Returns a problem and its advice as one line.
----@param problem Problem
+---@param problem {detail: string, advice: string?}
 ---@return string
 function problems.line(problem)
 	if not problem.advice then return problem.detail end

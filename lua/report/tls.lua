@@ -78,12 +78,20 @@ local function describe(findings, renewal)
 	return effect .. table.concat(texts, "; "), table.concat(remedies, ". ")
 end
 
----Returns how a handshake of a probe failed. A closed connection alone is no evidence: a stopping etcd closes them too.
+---Returns how the handshake at a port failed. A closed connection is no evidence: a stopping etcd closes them too.
+---@param probe Probe?
+---@param port "peer"|"client"
+---@return TlsFailure?
+function tls.failure_at(probe, port)
+	local failure = probe and probe[port .. "_tls"]
+	return failure and failure.kind ~= "closed" and failure or nil
+end
+
+---Returns how a handshake of a probe failed, at either port.
 ---@param probe Probe
 ---@return TlsFailure?
 function tls.failure(probe)
-	local peer, client = probe.peer_tls, probe.client_tls
-	return peer and peer.kind ~= "closed" and peer or client and client.kind ~= "closed" and client or nil
+	return tls.failure_at(probe, "peer") or tls.failure_at(probe, "client")
 end
 
 ---Returns whether handshakes fail while enough voters may be running, so that no recovery is needed for quorum.

@@ -60,8 +60,8 @@ function sandbox.blocks(unit, path, use)
 		local value = set[one[1]]
 		return (one[2] or value) == value and lists(one[3] or value, path) and (one.hidden or not exempt)
 	end)[1]
-	return rule and { unit = unit.name, path = path, setting = rule[1] .. "=" .. set[rule[1]], hidden = rule.hidden == true,
-		undo = rule.undo }
+	return rule and { unit = unit.name, path = path, setting = rule[1] .. "=" .. set[rule[1]],
+		hidden = rule.hidden == true, undo = rule.undo }
 end
 
 ---Describes a block, and how to remove it.

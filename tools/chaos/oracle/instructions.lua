@@ -154,10 +154,12 @@ local function inline_commands(text)
 		:gsub("(`(etcd%-bootstrap evict)`( on [%l ]+)%.[^.`]*)add `([^`]*)`", "%1run `%2 %4`%3"))
 end
 
--- Returns one line for each problem, without numbers. A step that begins with a capitalized word continues the last one.
+-- Returns one line for each problem, without numbers. A step with a capital letter continues the last one.
 local function join_steps(text)
 	local commands = {}
-	for number, step in ("\n" .. text):gmatch "\n  (%d+)%. ([^\n]*)" do commands[number] = step:match "`etcd%-bootstrap [^`]*`" end
+	for number, step in ("\n" .. text):gmatch "\n  (%d+)%. ([^\n]*)" do
+		commands[number] = step:match "`etcd%-bootstrap [^`]*`"
+	end
 	return (("\n" .. text):gsub("the command of step (%d+)", commands):gsub("(%S)\n  %d+%. (%u%l)", "%1. %2")
 		:gsub("(\n *)%d+%. ", "%1"):sub(2))
 end

@@ -20,12 +20,12 @@ local STALLED = 3 -- retransmissions in a row, which take over a second
 
 -- Returns the hosts of the other members that are running, and that should connect to this node.
 local function dialling_hosts(f)
-	local hosts = {}
+	local hosts, resolved = {}, (f.inventory or {}).resolved or {}
 	for _, probe in pairs(f.probes) do
 		local ours = clusters.is_etcd(probe) and probe.cluster_id == f.data_dir.cluster_id
 		local member = ours and clusters.find(probe.members or {}, f.data_dir.member_id)
 		local host = member and clusters.has_my_url(member, f.me) and net.url(probe.peer_url).host
-		for _, address in ipairs(host and ((f.inventory or {}).resolved or {})[host] or { host and net.address(host) or nil }) do
+		for _, address in ipairs(host and (resolved[host] or { (net.address(host)) }) or {}) do
 			hosts[address] = not identity.is_local(address) or nil
 		end
 	end
@@ -50,7 +50,7 @@ function inbound.measure(input)
 	return found
 end
 
----A local proxy hides these connections, and other faults break them, so the test blames only what is still unexplained.
+---A local proxy hides these connections, and other faults break them, so the test blames only what is unexplained.
 ---@param measured InboundMeasurement
 ---@param view CheckView
 function inbound.judge(measured, view)
@@ -58,14 +58,13 @@ function inbound.judge(measured, view)
 	local detail = ("%d working and %d stalled connections from other hosts"):format(measured.working, measured.stalled)
 	local unhealthy = (clusters.probe_at(f, f.me.peer_urls[1]) or {}).verdict == "no-quorum"
 	if not measured.port or not measured.expected then
-		return view.skip("inbound", nil, measured.port and "no member on another host responds" or "etcd does not listen here")
+		return view.skip("inbound", nil, measured.port and "no other host's member responds" or "etcd does not listen here")
 	elseif not unhealthy or measured.working > 0 and measured.stalled == 0 then
 		return (measured.working > 0 and view.ok or view.skip)("inbound", nil, detail)
 	end
 	view.fail("inbound", nil, detail)
-	if tables.any(f.probes, tls.failure) or tables.any(view.causes, function(cause) return cause.stage ~= "latent" end) then
-		return
-	end
+	local explained = tables.any(view.causes, function(cause) return cause.stage ~= "latent" end)
+	if explained or tables.any(f.probes, tls.failure) then return end
 	view.blame { stage = "network",
 		detail = ("other members are running, but do not get through to port %d of this node"):format(measured.port),
 		advice = ("allow TCP port %d from the other nodes in this node's firewall and its security group; `nft list ruleset` "

@@ -61,7 +61,8 @@ local function judge_alarms(cluster, view)
 end
 
 local function judge_figures(metrics, view)
-	local fsync, reason = metrics.fsync, view.running and "etcd's /metrics is unavailable, or lacks it" or "etcd is not running"
+	local fsync = metrics.fsync
+	local reason = view.running and "etcd's /metrics is unavailable, or lacks it" or "etcd is not running"
 	if fsync then
 		view.ok("etcd-fsync", nil, ("%s on average since etcd started%s"):format(duration.measured(fsync.mean),
 			fsync.p99 < math.huge and (", 99 %% within %s"):format(duration.measured(fsync.p99)) or ""))
@@ -69,7 +70,8 @@ local function judge_figures(metrics, view)
 		view.skip("etcd-fsync", nil, reason)
 	end
 	if not metrics.leader_changes then return view.skip("etcd-leader-changes", nil, reason) end
-	view.ok("etcd-leader-changes", nil, ("%d since etcd started, counting the first election"):format(metrics.leader_changes))
+	view.ok("etcd-leader-changes", nil,
+		("%d since etcd started, counting the first election"):format(metrics.leader_changes))
 end
 
 ---@param measured MemberMeasurement

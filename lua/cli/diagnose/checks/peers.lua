@@ -31,7 +31,7 @@ local CONNECT_TIMEOUT = 0.9 -- seconds; Linux repeats a lost SYN after 1 s, whic
 local LARGE = "//" .. ("x"):rep(2000) -- etcd redirects this path, and so sends it back
 local MAX_OFFSET = 1 -- seconds, at which etcd warns too
 
-local LOOK = "`ip -s link`, `tc qdisc show` and `nft list ruleset` show the errors, the traffic shaping and the firewall"
+local LOOK = "`ip -s link`, `tc qdisc show` and `nft list ruleset` show its errors, shaping and firewall"
 
 local function is_gone(f, member)
 	return f.inventory and not tables.any(liveness.instances_of(member, f.inventory), function(instance)
@@ -98,7 +98,8 @@ end
 function peers.measure(input)
 	local tls = certificates.for_peers(input.run.policy.etcd.tls)
 	return assert(task.map(targets(input.facts), function(peer)
-		assert(task.all(function() return take_samples(peer) end, function() return send_requests(peer, tls, input.timeout) end))
+		assert(task.all(function() return take_samples(peer) end,
+			function() return send_requests(peer, tls, input.timeout) end))
 		return peer
 	end))
 end
@@ -140,7 +141,7 @@ local function classify(peer, f)
 end
 
 local function tls_error(peer, f)
-	local failure = report_tls.failure { peer_tls = (clusters.probe_at(f, peer.url) or {}).peer_tls }
+	local failure = report_tls.failure_at(clusters.probe_at(f, peer.url), "peer")
 	return failure and failure.why
 end
 

@@ -1,4 +1,5 @@
--- Tests each address at which the local etcd listens. The kernel's table of listeners tells a firewall from a closed port.
+-- Tests each address at which the local etcd listens. The kernel's list of listeners tells a firewall from a closed
+-- port.
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
 local certificates = require "etcd.certificates"
@@ -112,8 +113,7 @@ local function judge_port(port, view, filtered, taken)
 		local fails = view.facts.host.foreign or port.listens
 		return (fails and view.fail or view.skip)("port", port.url, "no network interface has that address")
 	elseif port.outcome == "responded" or port.outcome == "broken" then
-		local probe = clusters.probe_at(view.facts, view.facts.me.peer_urls[1]) or {}
-		local failure = tls.failure { peer_tls = probe[port.kind .. "_tls"] }
+		local failure = tls.failure_at(clusters.probe_at(view.facts, view.facts.me.peer_urls[1]), port.kind)
 		if failure then return view.fail("port", port.url, "connected, but TLS fails: " .. failure.why) end
 		return view.ok("port", port.url, (port.outcome == "responded" and "response in " or "connected in ")
 			.. duration.measured(port.seconds))

@@ -67,7 +67,7 @@ local function try(found, argv, input, record)
 			{ installed = found.version, previous = argv }).reason
 		return
 	end
-	local file <close> = io.open(path, "rb")
+	local file <close> = privilege.open(path)
 	if file and file:read(2) ~= "#!" then -- a script may do anything with its arguments
 		found.error = ("the program %s does not run: `%s --version` prints no version; reinstall etcd")
 			:format(path, shell.word(path))

@@ -90,8 +90,9 @@ local function judge_state(measured, view)
 	local status, unit = view.facts.supervisor or {}, measured.unit or {}
 	local works = (view.running or view.standby) and not (measured.suspended[1] or unit.state == "frozen")
 		and not (status.running and (status.unresponsive or (status.last_exit or {}).crash_loop))
-	if not view.running and view.facts.host.unreadable then return view.skip("service", nil, view.facts.host.unreadable) end
-	(works and view.ok or view.fail)("service", nil, describe(measured, view))
+	local unreadable, report = view.facts.host.unreadable, works and view.ok or view.fail
+	if unreadable and not view.running then return view.skip("service", nil, unreadable) end
+	report("service", nil, describe(measured, view))
 	blame_suspension(measured, view)
 	if unit.name and not view.running and not status.running then blame_stopped_unit(unit, view) end
 end
