@@ -13,6 +13,10 @@ local task = require "task"
 
 local ABANDONED_AFTER = 86400 -- seconds until the partial file of a killed process is deleted
 
+local function not_mounted(path)
+	return store.not_mounted({ path = path }, fs.read "/proc/self/mountinfo" or "", fs.read "/etc/fstab" or "")
+end
+
 -- Returns the file names joined by "/", since a child process cannot return a table.
 local function scan(path)
 	local names, message, code = fs.list(path)
@@ -22,7 +26,7 @@ local function scan(path)
 		if not name:find "^%." then visible[#visible + 1] = name end
 	end
 	if visible[1] then return table.concat(visible, "/") end
-	message = store.not_mounted({ path = path }, fs.read "/proc/self/mountinfo" or "", fs.read "/etc/fstab" or "")
+	message = not_mounted(path)
 	if message then return nil, message, "io" end
 	return ""
 end
@@ -35,7 +39,10 @@ local function list(path)
 	return names
 end
 
+-- A backup in a bare mount point would be hidden by the next mount.
 local function prepare(path)
+	local missing = not (fs.list(path) or {})[1] and not_mounted(path)
+	if missing then return nil, missing, "io" end
 	local ok, message, code = fs.mkdir(path, { mode = "0700", inherit = true })
 	if not ok then return nil, message, code == "conflict" and "io" or code end
 	for _, name in ipairs(fs.list(path) or {}) do

@@ -69,11 +69,13 @@ describe("a directory for backups", function()
 		assert.same({}, store.list())
 	end)
 
-	it("is unknown, not empty, while its volume is not mounted", function()
+	it("is unknown, not empty, and takes no backup while its volume is not mounted", function()
 		local files = { ["/etc/fstab"] = "server:/export " .. here.dir .. " nfs nofail 0 0\n" }
 		local directory = fresh("stores.directory", { fs = setmetatable({ read = function(path) return files[path] end }, { __index = fs }) })
 		assert.same({ nil, here.dir .. " is in /etc/fstab but is not mounted; run `mount " .. here.dir .. "`", "io" },
 			{ directory { path = here:path "b" }.list() })
+		assert.matches("is not mounted", (select(2, directory { path = here:path "b" }.put("x.db", parts "a"))))
+		assert.is_nil(fs.stat(here:path "b"))
 	end)
 
 	it("wants an absolute path", function()
