@@ -151,10 +151,11 @@ end
 
 -- Why the system would not start this file as a program; nil where it would try.
 local function unstartable(path)
-	local stat, file <close> = fs.stat(path, { follow = true }), io.open(path, "rb")
+	local stat = fs.stat(path, { follow = true })
 	if stat.type ~= "file" or stat.size == 0 or stat.mode & EXECUTABLE == 0 then
 		return ("the program %s is not an executable file; reinstall it or run chmod +x on it"):format(path)
 	end
+	local file <close> = io.open(path, "rb")
 	local interpreter = file and (file:read(256) or ""):match "^#!%s*(%S+)"
 	if interpreter and not fs.stat(interpreter, { follow = true }) then
 		return ("the program %s is a script for %s, which was not found; install that interpreter"):format(path, interpreter)

@@ -156,7 +156,10 @@ local function local_denials(policy, uid)
 	return list
 end
 
-local function backup_directory(policy)
+---Returns the directory of the backup store, if it is one.
+---@param policy Policy
+---@return string?
+function permissions.backup_directory(policy)
 	local store = policy.backup and policy.backup.to
 	return store and tostring(store.what):match "^/.*"
 end
@@ -175,7 +178,7 @@ function permissions.explain(policy, errors)
 		if errno == "EACCES" or errno == "EROFS" then table.insert(denials, text) end
 	end
 	table.sort(denials)
-	local joined, backups = table.concat(denials, "\n"), backup_directory(policy)
+	local joined, backups = table.concat(denials, "\n"), permissions.backup_directory(policy)
 	local stored = backups and joined:find(backups, 1, true) and last.stored
 	for _, text in ipairs(backups and denials or {}) do
 		local new = not last.errors:find(text, 1, true)
@@ -204,7 +207,7 @@ end
 function permissions.predict(policy, uid)
 	local assumed
 	if not uid then uid, assumed = service_user(policy) end
-	local list, backups = local_denials(policy, uid), uid ~= 0 and backup_directory(policy)
+	local list, backups = local_denials(policy, uid), uid ~= 0 and permissions.backup_directory(policy)
 	local found = backups and task.within(MOUNT_TIMEOUT, fork.call, backups, function()
 		local one = store_denial(policy, backups, uid)
 		return one and json.encode(one)

@@ -22,6 +22,8 @@ local REMEDIES = {
 	reissue_ca = "Reissue that CA certificate with its existing key and subject, as in "
 		.. "docs/runbooks/expired-certificates.md, and replace it in every file that holds it, on every node and client. "
 		.. "The certificates that it has signed stay valid. Restart each etcd whose CA file has changed",
+	replace_ca = "That CA file rejects the other nodes' certificates too, so put the cluster's CA certificate back, and "
+		.. "restart etcd, which reads it only at its start",
 	reissue = "Install a certificate from the cluster's CA that covers this node's address and allows server and client "
 		.. "authentication; etcd needs no restart. If the CA file is the wrong one, correct it and restart etcd",
 }
@@ -66,11 +68,23 @@ local function renewal_advice(job)
 	return job.error and table.concat({ "The last renewal failed: " .. job.error, job.advice }, "; ")
 end
 
-local function describe(findings, renewal)
+-- Returns whether this node's CA file rejects the certificate of every other node that has shown one.
+local function trusts_nobody(f)
+	local rejected = false
+	for _, probe in pairs(f and f.probes or {}) do
+		local untrusted = (probe.peer_tls or {}).kind == "untrusted" or (probe.client_tls or {}).kind == "untrusted"
+		if not is_own(f, probe) and not untrusted and (clusters.is_etcd(probe) or tls.failure(probe)) then return false end
+		rejected = rejected or untrusted and not is_own(f, probe)
+	end
+	return rejected
+end
+
+local function describe(findings, renewal, f)
 	local texts, remedies = {}, {}
 	for i, one in ipairs(findings) do
 		texts[i] = one.text
-		local remedy = one.remedy == "issue" and renewal and renewal_advice(renewal) or REMEDIES[one.remedy]
+		local remedy = one.remedy == "issue" and renewal and renewal_advice(renewal)
+			or REMEDIES[one.untrusted and trusts_nobody(f) and "replace_ca" or one.remedy]
 		if not tables.contains(remedies, remedy) then table.insert(remedies, remedy) end
 	end
 	local effect = findings[1].proven and "this node's certificate is refused on new peer connections: "
@@ -158,7 +172,7 @@ function tls.detect(s, add)
 		tables.find(s.found, "code", "permission-denied/credentials")
 	local invalid, expiring = tls.faults(files, f)
 	if invalid[1] then
-		local detail, step = describe(invalid, renewal)
+		local detail, step = describe(invalid, renewal, f)
 		add("certificate-invalid", with_effect(f, detail), step).key = detail
 	elseif f and not denied and not (files.changed and f.now <= files.changed) then
 		of_handshakes(files, f, add)

@@ -23,6 +23,7 @@ local tables = require "util.tables"
 
 ---@class TlsFinding
 ---@field kind "expiring"|"invalid"|"suspect"  a suspect file is a fault only if handshakes fail on `port`
+---@field untrusted boolean?  no CA in this node's CA file has signed the certificate
 ---@field proven boolean?  of a suspect file: new peer connections will fail, so it is a fault already
 ---@field path string
 ---@field text string
@@ -211,6 +212,8 @@ local function check_acceptance(scan, pair, found)
 	if not check_issuers(scan, pair, found.defect) and found.unverified then
 		suspect(("fails verification against the CA in %s: %s"):format(pair.ca.path, found.unverified),
 			probed and found.untrusted)
+		local finding = scan.result.findings[#scan.result.findings]
+		if finding and finding.path == pair.cert.path then finding.untrusted = found.untrusted or nil end
 	end
 	if host and not certificates.covers(leaf.names, host) then
 		local by_common_name = not leaf.names[1] and not net.address(host) -- an etcd built with an old Go accepts that

@@ -221,7 +221,8 @@ function exit_reasons.read(how, text, worked, data_dir)
 		return { class = rule.class, answer = NEEDS_OPERATOR[rule.class] and "person" or "again", cause = cause,
 			why = cause .. ". " .. advice }
 	end
-	local hint = how.signal == 9 and ". If nobody sent SIGKILL, look for the OOM killer in the kernel log (dmesg)" or ""
+	local hint = how.signal == 9 and ". If nobody sent SIGKILL, look for the OOM killer in the kernel log (dmesg), and "
+		.. "give etcd more memory (MemoryMax= in the unit, the container's limit, or a larger instance)" or ""
 	return { class = how.signal == 9 and "killed" or how.status == 0 and "ended" or "crash", answer = "again",
 		why = exited .. describe_unrecognised(text, fatal) .. hint }
 end

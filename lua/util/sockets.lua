@@ -119,6 +119,16 @@ function sockets.owner(listener, part)
 	end
 end
 
+---Like `owner`, for the listener that receives the connections to an address.
+---@param to {host: string, port: integer}
+---@param part string
+---@return integer? pid, string? name
+function sockets.owner_at(to, part)
+	for _, listener in ipairs(sockets.listeners()) do
+		if sockets.serves(listener, to) then return sockets.owner(listener, part) end
+	end
+end
+
 ---Returns the open-file limit of a listener's process, if this user can see it.
 ---@param listener Socket
 ---@param name string  a part of the program's name

@@ -88,7 +88,7 @@ end
 local ERRORS = { refused = "Connection refused", timeout = "Connection timed out" }
 
 -- Connections end as the probe's have. Of the rest, `lost` time out. They take `seconds`, and the clock is `ahead`.
--- `large` is the outcome of the large request.
+-- `large` is the outcome of the large request. With `burst`, none of the connections is paced.
 local function peer_like(probe, given)
 	local code = probe.verdict == "refused" and "refused" or probe.peer_connect_error
 		or probe.verdict == "unknown" and not probe.cluster_id and probe.code
@@ -101,6 +101,7 @@ local function peer_like(probe, given)
 	for i = 1, peer.unresolved and 0 or 20 do
 		local failure = i <= (given.lost or 0) and "timeout" or ERRORS[code] and code
 		peer.samples[i] = failure and { code = failure, error = ERRORS[failure] } or { seconds = seconds }
+		peer.samples[i].paced = not given.burst
 	end
 	return peer
 end
@@ -110,13 +111,14 @@ local function measurements(f, given)
 		service = overlay({ suspended = {} }, given.service),
 		program = given.program or { path = "/usr/bin/etcd", version = "3.4.23" },
 		disk = { overlay({ path = "/var/lib/etcd", mount = "/var/lib/etcd", bytes = f.host.full and 0 or 8e9, inodes = 500000,
-			seconds = 0.003 }, given.disk), blocked = given.blocked },
+			seconds = 0.003 }, given.disk), blocked = given.blocked, store = given.store },
+		cpu = overlay({ window = f.me.running and 0.3, ran = 0.005, waited = 0.001 }, given.cpu),
 		port = {}, peer = {},
 		inbound = overlay({ port = f.me.running and 2380, working = 4, stalled = 0, expected = true }, given.inbound),
 		etcd = { metrics = f.me.running and { fsync = { count = 90, mean = 0.0031, p99 = 0.008 }, leader_changes = 1 } },
 	}
 	for i, kind in ipairs { "peer", "client" } do
-		measured.port[i] = overlay({ url = f.me[kind .. "_urls"][1], kind = kind, listens = f.me.running ~= nil, queued = 0,
+		measured.port[i] = overlay({ url = f.me[kind .. "_urls"][1], kind = kind, own = true, listens = f.me.running ~= nil, queued = 0,
 			outcome = f.me.running and "responded" or "refused", seconds = 0.001 }, (given.port or {})[kind])
 	end
 	for _, key in ipairs(check.sorted(f.probes)) do

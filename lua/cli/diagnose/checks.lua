@@ -3,7 +3,10 @@
 -- A test that fails for a listed problem leaves the advice to that problem. A test adds a cause only for what it has
 -- seen itself, and steps.lua puts the two in order.
 -- SPDX-License-Identifier: MIT
+local proc = require "core.proc"
+local clusters = require "facts.clusters"
 local task = require "util.task"
+local tls = require "report.tls"
 local unit = require "cli.diagnose.unit"
 
 ---@class Check  One line of the report.
@@ -12,9 +15,16 @@ local unit = require "cli.diagnose.unit"
 ---@field result "ok"|"failed"|"not tested"
 ---@field detail string  the measurement, or why there is none
 
+---@alias CauseStage
+---| "node"  a fault of this node
+---| "service"  the service does not start etcd
+---| "environment"  a fault between the nodes, or a lack of CPU time
+---| "latent"  it explains nothing that is wrong now
+---| "reported"  only the supervisor lists it, perhaps from an earlier pass
+
 ---@class FoundCause  A fault that a test has found.
----@field stage "node"|"service"|"network"|"latent"  a fault of this node, a service that does not start etcd, a fault
----between the nodes, or one that explains nothing that is wrong now
+---@field stage CauseStage
+---@field inferred boolean?  other faults can give the same measurement, so it counts only if no other cause is found
 ---@field detail string
 ---@field advice string?
 ---@field replaces string[]?  the codes of problems whose advice would be wrong or repeat its own
@@ -23,15 +33,16 @@ local unit = require "cli.diagnose.unit"
 ---@field run Run
 ---@field facts SurveyFacts
 ---@field timeout number  seconds, for one request or write
+---@field left fun(): number  seconds until every test must have ended
 ---@field unit fun(): Unit?  (waits)
 
 ---@class CheckView  What a module judges.
 ---@field policy Policy
 ---@field facts SurveyFacts
 ---@field problems Problem[]
----@field causes FoundCause[]  that the earlier modules have found
 ---@field running boolean  the local etcd responds, or has its database open
 ---@field standby boolean  this node is not to run etcd
+---@field tls_error fun(peer_url: string?, port: "peer"|"client"): string?  of the probe, unless this user caused it
 ---@field ok fun(name: string, subject: string?, detail: string)
 ---@field fail fun(name: string, subject: string?, detail: string)
 ---@field skip fun(name: string, subject: string?, detail: string)
@@ -40,12 +51,17 @@ local unit = require "cli.diagnose.unit"
 local checks = {}
 
 local TIMEOUT = 2.5 -- seconds
-local DEADLINE = 2.8 -- seconds, for all of them
+local DEADLINE = 2.7 -- seconds; each module limits its own waits, so that it can still report what has timed out
 
 ---@type {name: string, measure: (fun(input: CheckInput): table), judge: fun(measured: table, view: CheckView)}[]
 local MODULES = {
-	require "cli.diagnose.checks.service", require "cli.diagnose.checks.program", require "cli.diagnose.checks.disk",
-	require "cli.diagnose.checks.ports", require "cli.diagnose.checks.peers", require "cli.diagnose.checks.inbound",
+	require "cli.diagnose.checks.service",
+	require "cli.diagnose.checks.program",
+	require "cli.diagnose.checks.disk",
+	require "cli.diagnose.checks.ports",
+	require "cli.diagnose.checks.peers",
+	require "cli.diagnose.checks.inbound",
+	require "cli.diagnose.checks.cpu",
 	(require "cli.diagnose.checks.member"),
 }
 
@@ -54,11 +70,13 @@ local MODULES = {
 ---@param f SurveyFacts
 ---@return table<string, table|string>
 function checks.measure(run, f)
-	local lookup, measured = task.spawn(task.within, TIMEOUT, unit.of, run.policy), {}
-	local input = { run = run, facts = f, timeout = TIMEOUT, unit = function() return (lookup:join()) end }
+	local lookup, measured = task.spawn(task.within, TIMEOUT, unit.of, run.policy, f.supervisor ~= nil), {}
+	local deadline = task.now() + DEADLINE
+	local input = { run = run, facts = f, timeout = TIMEOUT, unit = function() return (lookup:join()) end,
+		left = function() return math.max(0, deadline - task.now()) end }
 	task.map(MODULES, function(module)
-		local result, message, code = task.within(DEADLINE, module.measure, input)
-		measured[module.name] = result or code == "timeout" and "the test " .. message or "internal error: " .. message
+		local ok, result = pcall(module.measure, input)
+		measured[module.name] = ok and result or "internal error: " .. tostring(result)
 		return true
 	end)
 	lookup:cancel()
@@ -77,9 +95,14 @@ function checks.judge(measured, policy, d)
 			table.insert(list, { name = name, subject = subject, result = result, detail = detail })
 		end
 	end
-	local view = { policy = policy, facts = f, problems = d.problems, causes = causes,
+	local view = { policy = policy, facts = f, problems = d.problems,
 		running = (f.me.running or f.data_dir.locked) and true or false, standby = d.turn.plan.action == "standby",
 		ok = adder "ok", fail = adder "failed", skip = adder "not tested",
+		tls_error = function(peer_url, port)
+			local failure = tls.failure_at(clusters.probe_at(f, peer_url), port)
+			return failure and not (f.host or {}).unreadable and not (failure.kind == "failed" and proc.uid() ~= 0)
+				and failure.why or nil
+		end,
 		blame = function(cause) table.insert(causes, cause) end }
 	for _, module in ipairs(MODULES) do
 		local result = measured[module.name] or "the recording has no measurement"

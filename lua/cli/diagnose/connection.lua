@@ -6,8 +6,8 @@ local task = require "core.task"
 local date = require "util.date"
 
 ---@class Connection
----@field outcome "responded"|"silent"|"broken"|"refused"|"dropped"  silent: connected, but no response in
----time; broken: TLS or HTTP failed; dropped: no connection, and no refusal
+---@field outcome "responded"|"silent"|"broken"|"refused"|"dropped"|"closed"  silent: connected, but no response in
+---time; broken: TLS or HTTP failed; dropped: no connection, and no refusal; closed: the server has stopped
 ---@field seconds number
 ---@field error string?
 ---@field code Code?

@@ -113,7 +113,7 @@ local function recommend_recovery(lines, d, number)
 	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
 	local node = d.step and d.step.node or best and not d.survivors[2] and best.name
 	if d.step and d.step.tied then node = ("the node with the newest WAL (on %s if all are equal)"):format(node) end
-	table.insert(lines, ("\n%d. %srun the command below on %s. It rebuilds the cluster from that node's data. Without "
+	table.insert(lines, ("\n%s%srun the command below on %s. It rebuilds the cluster from that node's data. Without "
 		.. "--yes, it only shows what may be lost"):format(number, condition,
 		node and printable(node) or "the node with the highest WAL term and index"))
 	local command = d.recover or "etcd-bootstrap recover POLICY" -- older recordings lack it
@@ -128,7 +128,7 @@ local function recommend_restore(lines, d, number)
 		or d.corrupt and "A CORRUPT alarm names the only reachable survivor"
 		or "No reachable survivor has usable data"
 	local each_node = "stop the service on all nodes, run the command below on each, and start the service again"
-	table.insert(lines, ("\n%d. %s. If the other members have lost their data for good, %s"):format(number, reason,
+	table.insert(lines, ("\n%s%s. If the other members have lost their data for good, %s"):format(number, reason,
 		d.cluster_command and "run the command below on this node. Without --yes, it only shows what would be lost"
 			or each_node))
 	list_commands(lines, d, each_node, d.restore_command)
@@ -200,7 +200,8 @@ end
 
 ---@return string
 function diagnosis.text(d)
-	local lines, numbered, refer = {}, steps.number(d.steps or advice_of(d))
+	local lines, numbered, refer = {}, steps.number(d.steps or {})
+	if not d.steps then numbered = advice_of(d) end -- of a recording from before 0.8.0
 	tell_disk(function(label, text) table.insert(lines, ("%-8s %s"):format(label, printable(refer(text)))) end, d)
 	table.insert(lines, "\n" .. overview.text(d.facts, d.registered))
 	list_checks(lines, d, refer)
@@ -215,7 +216,7 @@ function diagnosis.text(d)
 		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one, d))) end
 		if not d.survivors[1] then table.insert(lines, "  none") end
 		if d.store_problem then table.insert(lines, "a backup may be newer: " .. printable(d.store_problem)) end
-		recommend(lines, d, #numbered + 1)
+		recommend(lines, d, d.steps and ("%d. "):format(#numbered + 1) or "")
 	end
 	return table.concat(lines, "\n") .. "\n"
 end

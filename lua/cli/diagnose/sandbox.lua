@@ -51,11 +51,15 @@ end
 ---@param unit Unit
 ---@param path string  absolute, without symbolic links
 ---@param use "read"|"write"
+---@param alias string?  the same with symbolic links, which systemd resolves in its exceptions
 ---@return SandboxBlock?
-function sandbox.blocks(unit, path, use)
+function sandbox.blocks(unit, path, use, alias)
 	local set = unit.properties
-	if lists(set.BindPaths, path) or lists(set.BindReadOnlyPaths, path) then return nil end
-	local exempt = use == "read" or lists(set.ReadWritePaths, path) or lists(set.StateDirectory, path, "/var/lib/")
+	local function excepts(entries, prefix)
+		return lists(entries, path, prefix) or lists(entries, alias or path, prefix)
+	end
+	if excepts(set.BindPaths) or excepts(set.BindReadOnlyPaths) then return nil end
+	local exempt = use == "read" or excepts(set.ReadWritePaths) or excepts(set.StateDirectory, "/var/lib/")
 	local rule = tables.filter(SETTINGS, function(one)
 		local value = set[one[1]]
 		return (one[2] or value) == value and lists(one[3] or value, path) and (one.hidden or not exempt)
@@ -71,8 +75,8 @@ function sandbox.describe(block)
 	local name = shell.word(block.unit)
 	return ("the unit %s %s with %s"):format(block.unit,
 		(block.hidden and "hides %s from the service" or "makes %s read-only"):format(block.path), block.setting),
-		("run `systemctl edit %s`, add the lines `[Service]` and `%s`, and restart the service. To keep that protection, "
-			.. "use a path that it does not cover instead"):format(name, block.undo)
+		("run `systemctl edit %s`, add the lines `[Service]` and `%s`, and restart the service; or keep that protection, "
+			.. "and use a path that it does not cover"):format(name, block.undo)
 end
 
 return sandbox

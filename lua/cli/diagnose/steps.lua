@@ -37,15 +37,25 @@ local function count_leading(d)
 	return count
 end
 
+local function is_active(cause)
+	return cause.stage ~= "latent" and cause.stage ~= "reported"
+end
+
+local function without_inferences(causes)
+	local proven = tables.any(causes, function(cause) return is_active(cause) and not cause.inferred end)
+	return tables.filter(causes, function(cause) return not (proven and cause.inferred) end)
+end
+
 local function is_explained(problem, causes)
 	return tables.any(causes, function(cause)
-		return problem.symptom and cause.stage ~= "latent" or tables.contains(cause.replaces, problem.code)
+		return problem.symptom and is_active(cause) or tables.contains(cause.replaces, problem.code)
 			or tables.contains(cause.replaces, problem.cause)
 	end)
 end
 
 -- A fault of this node explains why its service does not start etcd, and that explains what the network shows.
-local RANKS = { node = 1, service = 2, critical = 3, network = 4, warning = 5, latent = 6, notice = 7 }
+local RANKS = { node = 1, service = 2, critical = 3, environment = 4, warning = 5, latent = 6, reported = 7,
+	notice = 8 }
 
 -- Returns the problems and the causes that are worth a step, in the order in which to take them.
 local function order(d, causes)
@@ -56,6 +66,8 @@ local function order(d, causes)
 			table.insert(list, problem)
 		elseif not is_explained(problem, causes) then
 			table.insert(ranked, { RANKS[problem.severity], problem })
+		elseif problem.cause == "no-quorum" then -- its advice gives way, but it must still be said
+			table.insert(ranked, { RANKS.warning, { detail = problem.detail } })
 		end
 	end
 	for rank = 1, RANKS.notice do
@@ -102,7 +114,7 @@ end
 ---@param causes FoundCause[]
 ---@return string[] lines, string[] steps, string? nothing
 function steps.of(d, causes)
-	local f, entries, first, nothing = d.facts, order(d, causes), nil, nil
+	local f, entries, first, nothing = d.facts, order(d, without_inferences(causes)), nil, nil
 	if is_stopped_everywhere(f, d) and not (health.is_single_node(f) and tables.find(causes, "stage", "node")) then
 		first = START_ALL
 	elseif not d.first_step and not tables.any(entries, needs_step) then

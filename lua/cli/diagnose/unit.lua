@@ -18,7 +18,8 @@ local tables = require "util.tables"
 ---@class Unit
 ---@field name string
 ---@field state string  systemd's ActiveState, or "masked" if it is also stopped, or "frozen"
----@field started boolean  since the boot
+---@field disabled boolean
+---@field restarts integer  by systemd, since an operator last started it
 ---@field argv string[]  of its ExecStart=
 ---@field properties table<string, string>
 
@@ -30,8 +31,9 @@ local EXITED = "1" -- CLD_EXITED in ExecMainCode; the higher codes stand for sig
 local PROPERTIES = "Id,User,Result,NRestarts,SubState,InvocationID,FragmentPath,EnvironmentFiles,ExecStartPre,"
 	.. "ExecStart,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic,ExecMainExitTimestampMonotonic,"
 	.. "InactiveExitTimestampMonotonic,ActiveState,LoadState,FreezerState,ProtectHome,ProtectSystem,PrivateTmp,"
-	.. "InaccessiblePaths,ReadOnlyPaths,ReadWritePaths,BindPaths,BindReadOnlyPaths,StateDirectory"
-local PACKAGED = "etcd-bootstrap.service" -- systemd lists a disabled or masked unit only if it is named
+	.. "InaccessiblePaths,ReadOnlyPaths,ReadWritePaths,BindPaths,BindReadOnlyPaths,StateDirectory,UnitFileState,"
+	.. "RootDirectory,RootImage"
+local PACKAGED, USUAL = "etcd-bootstrap.service", "etcd.service" -- systemd lists a disabled unit only if it is named
 
 local function output(...)
 	local result = proc.run { timeout = TIMEOUT, ... }
@@ -52,31 +54,41 @@ local function belongs_to(policy, properties) -- external text: systemctl
 	return (not path or path == definitions.DEFAULT_POLICY) and not properties:find "%.lua%s"
 end
 
--- Returns the properties of the policy's unit that was started last, or else of one that has not been started.
-local function find(policy)
+local function is_supervisor(properties) -- external text: systemctl
+	return (properties.ExecStart or ""):find "bootstrap supervise " ~= nil
+end
+
+-- Returns the properties of the policy's unit that was started last. The package's unit exists even if something else
+-- runs etcd, so one that has not been started counts only if it fits how etcd has run here.
+local function find(policy, supervised)
 	local found, latest = nil, -1
 	local text = fs.stat "/run/systemd/system"
-		and output("systemctl", "show", "--all", "--property", PROPERTIES, "*.service", PACKAGED) or ""
+		and output("systemctl", "show", "--all", "--property", PROPERTIES, "*.service", PACKAGED, USUAL) or ""
 	for block in (text .. "\n"):gmatch "(.-\n)\n" do
 		local one = {}
 		for key, value in block:gmatch "(%w+)=([^\n]*)" do one[key] = value end
 		local started = number(one.InactiveExitTimestampMonotonic)
 		local masked = one.Id == PACKAGED and one.LoadState == "masked" and policy.path == definitions.DEFAULT_POLICY
-		if one.Id and started > latest and (masked or belongs_to(policy, block)) then found, latest = one, started end
+		local fits = started > 0 or supervised == (masked or is_supervisor(one))
+		if one.Id and started > latest and fits and (masked or belongs_to(policy, block)) then
+			found, latest = one, started
+		end
 	end
 	return found
 end
 
 ---(waits) Returns the policy's unit, or nil if systemd shows none.
 ---@param policy Policy
+---@param supervised boolean  a supervisor has run on this node
 ---@return Unit?
-function unit.of(policy)
-	local found, argv = find(policy), {}
+function unit.of(policy, supervised)
+	local found, argv = find(policy, supervised), {}
 	if not found then return nil end
 	for word in ((found.ExecStart or ""):match "argv%[%]=(.-) ; " or ""):gmatch "%S+" do table.insert(argv, word) end
 	argv[1] = (found.ExecStart or ""):match "path=(.-) ; " or argv[1]
 	local stopped = found.ActiveState == "inactive" or found.ActiveState == "failed"
-	return { name = found.Id, argv = argv, properties = found, started = number(found.InactiveExitTimestampMonotonic) > 0,
+	return { name = found.Id, argv = argv, properties = found, restarts = number(found.NRestarts),
+		disabled = found.UnitFileState == "disabled",
 		state = found.FreezerState == "frozen" and "frozen" or stopped and found.LoadState == "masked" and "masked"
 			or found.ActiveState or "unknown" }
 end
@@ -90,8 +102,7 @@ end
 local function read_exit(policy, found)
 	local status = number(found.ExecMainStatus)
 	local text = status ~= 0 and found.InvocationID and etcd_output("_SYSTEMD_INVOCATION_ID=" .. found.InvocationID)
-	local supervised = (found.ExecStart or ""):find "bootstrap supervise " -- external text: systemctl
-	if supervised or not text or not text:find "%S" then return nil end
+	if is_supervisor(found) or not text or not text:find "%S" then return nil end
 	local uptime = number(found.ExecMainExitTimestampMonotonic) - number(found.ExecMainStartTimestampMonotonic)
 	local exit = exit_reasons.read({ [found.ExecMainCode == EXITED and "status" or "signal"] = status }, text,
 		uptime > START_TIME, policy.etcd.data_dir)

@@ -224,8 +224,8 @@ end
 function data.unreadable(f)
 	if f.data_dir.state ~= "unknown" then return nil end
 	return plan.wait("cannot read the data directory: " .. f.data_dir.why,
-		{ advice = ("%s. Check that the data directory %s is mounted and readable by the service's user"):format(
-			f.data_dir.why, f.data_dir.path) })
+		{ advice = ("Check that the data directory %s is mounted and readable by the service's user")
+			:format(f.data_dir.path) })
 end
 
 return data

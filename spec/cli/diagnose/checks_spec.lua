@@ -1,8 +1,11 @@
 -- What the tests of `diagnose` conclude from their measurements, and which advice leads.
 -- SPDX-License-Identifier: MIT
 local diagnosis = require "spec.support.diagnosis"
+local fresh = require "spec.support.fresh"
+local fs = require "core.fs"
 local json = require "core.json"
 local sandbox = require "cli.diagnose.sandbox"
+local scratch = require "spec.support.scratch"
 local steps = require "cli.diagnose.steps"
 local tables = require "util.tables"
 
@@ -11,7 +14,7 @@ local MISSING = { path = "/usr/bin/etcd", error = "the program /usr/bin/etcd was
 local HIDDEN = { unit = "u.service", path = "/home/etcd", setting = "ProtectHome=yes", hidden = true, undo = "ProtectHome=no" }
 local APART = { a = "no-quorum" }
 
-local function unit(state) return { unit = { name = "u.service", state = state, started = true } } end
+local function unit(state, disabled) return { unit = { name = "u.service", state = state, restarts = 0, disabled = disabled } } end
 
 local function listing(...)
 	local problems = {}
@@ -29,6 +32,13 @@ describe("the first step of diagnose", function()
 		{ "is none on a healthy node", "^nothing: etcd on this node is healthy", {} },
 		{ "is none with a slow disk and a slow link", "^nothing",
 			{ measured = { disk = { seconds = 2.1 }, peer = { b = { seconds = 0.8 }, c = { seconds = 2, lost = 20 } } } } },
+		{ "is none if only a burst of connections is lost", "^nothing", { measured = { peer = { b = { lost = 9, burst = true } } } } },
+		{ "is none for a floating address that another node holds", "^nothing",
+			{ measured = { port = { client = { foreign = true, own = false } } } } },
+		{ "names this node's address if no interface has it", "^1%. etcd listens at .*bring the interface up",
+			{ measured = { port = { client = { foreign = true } } } } },
+		{ "blames no read-only setting without a denial", "^1%. only 2 of 3", { disk = "member",
+			measured = { blocked = { unit = "u", path = "/var/lib/etcd", setting = "ProtectSystem=strict", undo = "" } } } },
 		{ "is none for one lost connection", "^nothing", { measured = { peer = { b = { lost = 1 } } } } },
 		{ "is none if this user may not write", "^nothing", { measured = { disk = { seconds = false, code = "denied", error = "no" } } } },
 		{ "is none for a clock that is less than a second off", "^nothing", { measured = { peer = { b = { ahead = 0.9 } } } } },
@@ -37,8 +47,8 @@ describe("the first step of diagnose", function()
 		{ "names a stalled disk", "^1%. the disk of /var/lib/etcd is stalled.*`fsfreeze %-%-unfreeze /var/lib/etcd`",
 			{ answers = APART, measured = { disk = STALLED } }, without = "cause is unknown" },
 		{ "names a stalled disk before the network", "^1%. the disk", { measured = { disk = STALLED, peer = { b = { lost = 7 } } } } },
-		{ "names a stalled disk if the voters run, but have no leader", "^1%. the disk",
-			{ answers = { a = "no-quorum", b = "no-quorum", c = "no-quorum" }, measured = { disk = STALLED } } },
+		{ "names a stalled disk if the voters run, but have no leader", "^1%. the disk.*%d%. no quorum",
+			{ answers = { a = "no-quorum", b = "no-quorum", c = "no-quorum" }, measured = { disk = STALLED } }, whole = true },
 		{ "names a write error", "^1%. cannot write: Input/output error; check",
 			{ measured = { disk = { seconds = false, code = "io", error = "cannot write: Input/output error" } } } },
 		{ "blames this node for loss to every peer", "^1%. the network loses.*link on this node:",
@@ -53,7 +63,7 @@ describe("the first step of diagnose", function()
 		{ "starts a stopped member before it sets a clock", "^1%. only 2 of 3",
 			{ answers = { c = "refused" }, measured = { peer = { b = { ahead = 3600 } } } } },
 		{ "blames a firewall for a timeout at a listener", "^1%. a firewall on this node drops.*port 2379 ",
-			{ measured = { port = { client = { outcome = "dropped" } } } } },
+			{ measured = { port = { client = { outcome = "dropped", code = "timeout" } } } } },
 		{ "blames no firewall if the listener's queue is full", "^1%. the test port failed; the cause is unknown",
 			{ measured = { port = { client = { outcome = "dropped", queued = 4097 } } } } },
 		{ "blames no firewall for a port that does not respond", "^1%. the test port failed; the cause is unknown",
@@ -69,6 +79,18 @@ describe("the first step of diagnose", function()
 		{ "blames no MTU for a link that may only be slow", "^nothing", { measured = { peer = { c = { large = "silent" } } } } },
 		{ "names a missing program before the start", "^1%. the program.*\n  2%. the unit u.service is stopped.*systemctl start u",
 			{ disk = "member", measured = { program = MISSING, service = unit "inactive" } }, whole = true },
+		{ "enables a disabled unit", "`systemctl enable %-%-now u.service`", { disk = "member", measured = { service = unit("inactive", true) } } },
+		{ "blames no firewall if etcd exits during the test", "^1%. the test port failed",
+			{ measured = { port = { peer = { outcome = "closed", listens = false } } } } },
+		{ "names a backup volume that is not mounted", "^1%. this node cannot use the backup store: not mounted",
+			{ measured = { store = { path = "/b", error = "not mounted", code = "io" } } } },
+		{ "blames no store that only this user may not read", "^nothing", { measured = { store = { path = "/b", error = "no", code = "denied" } } } },
+		{ "names a lack of CPU time", "^1%. etcd is starved", { answers = APART, measured = { cpu = { waited = 0.9 } } } },
+		{ "names it before the supervisor's passing symptom", "^1%. etcd is starved",
+			{ measured = { cpu = { waited = 0.9 } }, supervisor = { problems = listing { "member-down", "warning", "b" } } } },
+		{ "blames no CPU beside a stalled disk", "^1%. the disk", { answers = APART, measured = { cpu = { waited = 0.9 }, disk = STALLED } },
+			without = "starved" },
+		{ "blames no CPU for a healthy etcd", "^nothing", { measured = { cpu = { waited = 0.9 } } } },
 		{ "names a frozen unit", "^1%. the unit u.service is frozen; run `systemctl thaw", { measured = { service = unit "frozen" } } },
 		{ "names a masked unit", "^1%. the unit u.service is masked.*systemctl unmask", { disk = "member", measured = { service = unit "masked" } } },
 		{ "starts no unit on damaged data", "^1%. .*damaged", { disk = "damaged", measured = { service = unit "inactive" } },
@@ -82,10 +104,10 @@ describe("the first step of diagnose", function()
 				"if this persists, run `etcd-bootstrap diagnose` on this node" } } }, without = "cause is unknown" },
 		{ "prefers a failed test to the supervisor's symptom", "^1%. the disk", { answers = APART, measured = { disk = STALLED },
 			supervisor = { problems = listing { "not-ready", "warning", "not healthy", "read the log" } } }, without = "read the log" },
-		{ "reports what only the supervisor lists, even with a newer code", "^1%. the supervisor reports: odd; mend it",
+		{ "reports what only the supervisor lists, even with a newer code", "^1%. the supervisor saw this in its last pass: odd; mend it",
 			{ supervisor = { problems = listing { "from-the-future", "warning", "odd", "mend it" } } } },
 		{ "does not say `nothing` beside the supervisor's notice", "^1%. paused",
-			{ paused = true, supervisor = { problems = listing { "paused", "notice", "paused" } } }, without = "supervisor reports" },
+			{ paused = true, supervisor = { problems = listing { "paused", "notice", "paused" } } }, without = "the supervisor" },
 	} do
 		it(case[1], function()
 			local step, text = first_step(case[3])
@@ -166,9 +188,50 @@ describe("a unit's sandbox", function()
 		{ "/var/lib/etcd", "write", { ProtectSystem = "strict", StateDirectory = "etcd etcd.state" } },
 		{ "/srv/etcd", "read", { InaccessiblePaths = "-/srv/", ReadWritePaths = "/srv/etcd" }, "InaccessiblePaths=-/srv/" },
 		{ "/srv/etcd", "write", { ProtectHome = "no", InaccessiblePaths = "", ReadOnlyPaths = "" } },
+		{ "/var/lib/private/etcd", "write", { ProtectSystem = "strict", StateDirectory = "etcd" }, alias = "/var/lib/etcd" },
 	} do
 		it(("%s %s %s with %s"):format(case[4] and "prevents a" or "allows a", case[2], case[1], json.encode(case[3])), function()
-			assert.equal(case[4], (sandbox.blocks({ name = "u", properties = case[3] }, case[1], case[2]) or {}).setting)
+			assert.equal(case[4], (sandbox.blocks({ name = "u", properties = case[3] }, case[1], case[2], case.alias) or {}).setting)
 		end)
+	end
+end)
+
+describe("the test of the program", function()
+	local root
+
+	before_each(function() root = scratch.new() end)
+	after_each(function() root:remove() end)
+
+	-- Measures beside a running etcd. ROOT in a word stands for a directory with the script `etcd`, which leaves a trace.
+	local function measure(given)
+		local function words(list)
+			local argv = {}
+			for i, word in ipairs(list or {}) do argv[i] = word:gsub("ROOT", root.dir) end
+			return argv[1] and argv
+		end
+		assert(fs.write(root:path "etcd", ("#!/bin/sh\n: >%s\necho etcd Version: 3.5.0\n"):format(root:path "ran"), { mode = "0755" }))
+		local launch = given.record and { argv = words(given.record), env = {}, programs = {}, ca = {} }
+		local program = fresh("cli.diagnose.checks.program",
+			{ ["core.privilege"] = { writer = function() return given.writer end, open = io.open } })
+		local found = program.measure { facts = { me = { running = {} }, data_dir = {} }, left = function() return 20 end,
+			unit = function() return given.unit and { argv = words(given.unit), properties = given.properties or {} } end,
+			run = { policy = { exec = given.exec == next and next or words(given.exec), etcd = {} },
+				state = { recall = function(_, key) return key == "launch" and launch or nil end } } }
+		return found.untested and "not tested" or found.error and "failed" or fs.stat(root:path "ran") and "ran" or "executable"
+	end
+
+	for _, case in ipairs {
+		{ "runs the policy's etcd", "ran", { exec = { "ROOT/etcd" } } },
+		{ "runs the unit's, on the PATH that env sets", "ran", { exec = { "/none" }, unit = { "/usr/bin/env", "PATH=/none:ROOT", "etcd" } } },
+		{ "does not run what another user can replace", "executable", { exec = { "ROOT/etcd" }, writer = { uid = 7 } } },
+		{ "does not run what only a record names", "executable", { exec = next, record = { "ROOT/etcd" } } },
+		{ "fails for the unit's missing program", "failed", { unit = { "ROOT/missing/etcd" } } },
+		{ "cannot tell with the unit's own PATH", "not tested", { unit = { "/usr/bin/env", "etcd-elsewhere" } } },
+		{ "cannot tell with a variable", "not tested", { unit = { "/usr/bin/env", "${BIN}" } } },
+		{ "cannot tell with a bind mount", "not tested", { unit = { "/mnt/none/etcd" }, properties = { BindReadOnlyPaths = "/opt:/mnt" } } },
+		{ "cannot tell if no launch has used the path, as with a container", "not tested", { exec = { "ROOT/missing/etcd" } } },
+		{ "cannot tell what a function returns", "not tested", { exec = next } },
+	} do
+		it(case[1], function() assert.equal(case[2], measure(case[3])) end)
 	end
 end)

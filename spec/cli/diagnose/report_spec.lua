@@ -10,7 +10,8 @@ local function found(more, facts)
 	local f = build.with(build.facts("a", "abc"), facts)
 	f.data_dir = build.with({ state = "empty", path = "/d", why = "", unused = false, locked = false }, facts and facts.data_dir)
 	local turn = { facts = f, plan = { action = "wait", reason = "b is silent", row = 19 }, action = "wait" }
-	return build.with({ facts = f, turn = turn, asides = 0, advice = { "start b" }, survivors = {}, pause = "pause: /x" }, more)
+	return build.with({ facts = f, turn = turn, asides = 0, advice = { "start b" }, steps = { "start b" },
+		survivors = {}, pause = "pause: /x" }, more)
 end
 
 local function says(d, ...)

@@ -12,13 +12,27 @@ local function service(more, policy)
 		:format(policy or POLICY.path, more and more .. "\n" or "")
 end
 
-local function failed(units, journal)
+local function asking(units, journal)
 	local outputs = { systemctl = units, journalctl = journal, id = "987\n" }
 	return fresh("cli.diagnose.unit", {
 		["core.fs"] = { stat = function() return {} end, realpath = function(path) return path end },
 		["core.proc"] = { run = function(argv) return outputs[argv[1]] and { status = 0, stdout = outputs[argv[1]] } end },
-	}).failed(POLICY)
+	})
 end
+
+local function failed(units, journal) return asking(units, journal).failed(POLICY) end
+
+describe("a unit that has not been started", function()
+	it("counts only if it fits how etcd has run here", function()
+		local never = "Result=success\nActiveState=inactive\nUnitFileState=disabled\nInactiveExitTimestampMonotonic=0\n"
+		local supervisor = service(never .. "Id=s.service\nExecStart={ path=/x ; argv[]=/usr/bin/etcd-bootstrap supervise /etc/a.lua ; }")
+		local units = asking(supervisor .. "\n" .. service(never .. "ExecStart={ path=/usr/bin/etcd ; argv[]=etcd -x ; }"))
+		local plain = units.of(POLICY, false)
+		assert.same({ "kv.service", "inactive", true, { "/usr/bin/etcd", "-x" } }, { plain.name, plain.state, plain.disabled, plain.argv })
+		assert.equal("s.service", units.of(POLICY, true).name)
+		assert.is_nil(asking(supervisor).of(POLICY, false))
+	end)
+end)
 
 describe("a failed unit", function()
 	it("has etcd's exit and the unit's user", function()

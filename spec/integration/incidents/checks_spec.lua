@@ -77,7 +77,7 @@ describe("diagnose", function()
 			names[i] = check.name
 		end
 		assert.equal("service supervisor program disk-space disk-access disk-write port port peer peer-tls peer-clock peer "
-			.. "peer-tls peer-clock inbound etcd-leader etcd-lag etcd-alarms etcd-fsync etcd-leader-changes", table.concat(names, " "))
+			.. "peer-tls peer-clock inbound cpu etcd-leader etcd-lag etcd-alarms etcd-fsync etcd-leader-changes", table.concat(names, " "))
 		assert.same(before, { fs.list(data), fs.list(data .. ".state") })
 		assert.not_matches("rejected connection", w:machine "b".run:log():sub(logged))
 
@@ -113,6 +113,8 @@ describe("diagnose", function()
 	world.it("tells packet loss, a firewall and a wrong MTU from a suspended etcd", function(w)
 		local _ <close> = with_network(w)
 		kept.founded(w, "a b c")
+		filter(w, "c", "iifname eth0 tcp dport 2380 tcp flags syn limit rate over 20/second burst 5 packets drop")
+		assert.equal("ok", tables.find(diagnose(w, "a").checks, "subject", "c").result)
 		filter(w, "c", "iifname eth0 ip saddr != 10.77.255.254 numgen random mod 100 < 35 drop")
 		local function advice(name) return table.concat(diagnose(w, name).advice, "\n") end
 		world.await_match("this node and a, b; repair the network link on this node", function() return advice "c" end)

@@ -1,6 +1,7 @@
 -- Tests the volumes of the data, the WAL and the state: space, access, and the time of a small synced write.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
+local proc = require "core.proc"
 local datadir = require "etcd.storage.datadir"
 local duration = require "util.duration"
 local fork = require "util.fork"
@@ -25,6 +26,7 @@ local task = require "util.task"
 ---@class DiskMeasurement
 ---@field [integer] VolumeMeasurement
 ---@field blocked SandboxBlock?
+---@field store {path: string, error: string?, code: Code?}?  the listing of a backup directory
 
 local disk = { name = "disk" }
 
@@ -49,20 +51,32 @@ local function timed_write(path)
 	return written and task.now() - began, message, code
 end
 
+local function blocks(unit, path, use)
+	return sandbox.blocks(unit, real(path), use, path)
+end
+
 -- Returns the first of the service's paths that its unit keeps it from using.
 local function find_blocked(policy, unit)
-	local store = policy.backup and tostring(policy.backup.to.what):match "^/.*"
+	local store = permissions.backup_directory(policy)
 	for _, path in ipairs(directories(policy)) do
-		local block = sandbox.blocks(unit, real(path), "write")
+		local block = blocks(unit, path, "write")
 		if block then return block end
 	end
 	for _, key in ipairs(TLS_KEYS) do
-		local block = policy.etcd.tls[key] and sandbox.blocks(unit, real(policy.etcd.tls[key]), "read")
+		local block = policy.etcd.tls[key] and blocks(unit, policy.etcd.tls[key], "read")
 		if block then return block end
 	end
 	local block = store and sandbox.blocks(unit, store, "write") -- not resolved, because a network mount may hang
 	if block then block.backups = true end
 	return block
+end
+
+-- An object store is not tested, because only the service may have its credentials.
+local function list_store(policy, timeout)
+	local path = permissions.backup_directory(policy)
+	if not path then return nil end
+	local _, message, code = task.within(timeout, policy.backup.to.list)
+	return { path = path, error = message, code = code }
 end
 
 ---The write happens in a child process that holds none of our descriptors. If it blocks, it is left behind, and exits
@@ -80,6 +94,7 @@ function disk.measure(input)
 				bytes = fs.available(path), inodes = fs.inodes(path) })
 		end
 	end
+	local listing = task.spawn(list_store, policy, input.timeout)
 	task.map(volumes, function(volume)
 		volume.seconds, volume.error, volume.code =
 			task.within(input.timeout, fork.call, volume.path, timed_write, volume.path)
@@ -89,7 +104,8 @@ function disk.measure(input)
 		return true
 	end)
 	local unit = input.unit()
-	volumes.blocked = unit and unit.started and find_blocked(policy, unit) or nil
+	volumes.blocked = unit and find_blocked(policy, unit) or nil
+	volumes.store = listing:join()
 	return volumes
 end
 
@@ -97,21 +113,33 @@ local function judge_space(volume, view)
 	if not volume.bytes then return view.skip("disk-space", volume.path, "this user cannot examine it") end
 	local bytes = volume.bytes == math.maxinteger and "no size limit" or members.size(volume.bytes) .. " free"
 	local inodes = volume.inodes and volume.inodes ~= math.maxinteger and (", %d inodes free"):format(volume.inodes) or "";
-	(view.facts.host.full == volume.path and view.fail or view.ok)("disk-space", volume.path, bytes .. inodes)
+	(view.facts.host.full == volume.path and view.fail or view.ok)("disk-space", volume.path,
+		("%s%s on the volume at %s"):format(bytes, inodes, volume.mount))
 end
 
--- systemd skips a sandbox that it cannot set up, so a setting counts only if the service is in trouble.
+-- systemd skips a sandbox that it cannot set up, and other settings can make a path writable again. So a setting counts
+-- only if the service is in trouble that fits it.
+local function is_confirmed(block, view)
+	local host, status = view.facts.host, view.facts.supervisor or {}
+	if tables.any(host.denied or {}, function(denial) return sandbox.contains(block.path, denial.wanted) end) then
+		return true
+	elseif block.backups then
+		return (tables.find(status.jobs, "name", "backup") or {}).condition == "failed"
+	end
+	local exit = (host.unit or {}).exit or status.last_exit or {}
+	return not (view.running or view.standby) and (block.hidden or exit.class == "permission" and not exit.recovered)
+end
+
 local function judge_access(block, view)
 	local denied, status = view.facts.host.denied or {}, view.facts.supervisor or {}
-	local confirmed = block and (not block.backups and not view.running or tables.any(denied, function(denial)
-		return sandbox.contains(block.path, denial.wanted)
-	end) or block.backups and (tables.find(status.jobs, "name", "backup") or {}).condition == "failed")
-	if confirmed then
+	if block and is_confirmed(block, view) then
 		local detail, advice = sandbox.describe(block)
 		view.fail("disk-access", block.path, detail)
 		view.blame { stage = "node", detail = detail, advice = advice, replaces = { "permission-denied" } }
 	elseif denied[1] then
 		view.fail("disk-access", denied[1].wanted, (permissions.describe(denied[1])))
+	elseif view.facts.data_dir.state == "unknown" and proc.uid() == 0 then
+		view.fail("disk-access", view.facts.data_dir.path, view.facts.data_dir.why)
 	elseif view.facts.data_dir.state == "unknown" or view.facts.host.unreadable then
 		view.skip("disk-access", nil, view.facts.host.unreadable or view.facts.data_dir.why)
 	else
@@ -130,7 +158,7 @@ local function judge_write(volume, view)
 	end
 	view.fail("disk-write", path, volume.error)
 	if volume.code == "timeout" then
-		view.blame { stage = "node", detail = ("the disk of %s is stalled: %s"):format(path, volume.error),
+		view.blame { stage = "node", detail = ("the disk of %s is stalled or very slow: %s"):format(path, volume.error),
 			advice = ("if a snapshot or a backup tool has left it frozen, run `fsfreeze --unfreeze %s`. Otherwise check the "
 				.. "volume's I/O limits and load, and the kernel log (dmesg)"):format(shell.word(volume.mount)) }
 	elseif host.full ~= path then
@@ -138,6 +166,15 @@ local function judge_write(volume, view)
 			advice = ("check the free space and quotas of the volume at %s, and the kernel log (dmesg) for its errors")
 				:format(volume.mount) }
 	end
+end
+
+-- The supervisor hands its backups to another node if it cannot use the store, and then lists no problem.
+local function judge_store(store, view)
+	if not store.error then return view.ok("disk-backups", store.path, "the backups can be listed") end
+	if store.code ~= "io" then return view.skip("disk-backups", store.path, store.error) end
+	view.fail("disk-backups", store.path, store.error)
+	if (tables.find((view.facts.supervisor or {}).jobs, "name", "backup") or {}).condition == "failed" then return end
+	view.blame { stage = "latent", detail = "this node cannot use the backup store: " .. store.error }
 end
 
 ---@param measured DiskMeasurement
@@ -148,6 +185,7 @@ function disk.judge(measured, view)
 	judge_access(measured.blocked, view)
 	for _, volume in ipairs(measured) do judge_write(volume, view) end
 	if not measured[1] then view.skip("disk-write", nil, "this node's directories do not exist, or are not visible") end
+	if measured.store then judge_store(measured.store, view) end
 end
 
 return disk

@@ -50,7 +50,7 @@ function inbound.measure(input)
 	return found
 end
 
----A local proxy hides these connections, and other faults break them, so the test blames only what is unexplained.
+---A local proxy hides these connections, so their absence counts only beside an unhealthy etcd.
 ---@param measured InboundMeasurement
 ---@param view CheckView
 function inbound.judge(measured, view)
@@ -63,9 +63,8 @@ function inbound.judge(measured, view)
 		return (measured.working > 0 and view.ok or view.skip)("inbound", nil, detail)
 	end
 	view.fail("inbound", nil, detail)
-	local explained = tables.any(view.causes, function(cause) return cause.stage ~= "latent" end)
-	if explained or tables.any(f.probes, tls.failure) then return end
-	view.blame { stage = "network",
+	if tables.any(f.probes, tls.failure) then return end
+	view.blame { stage = "environment", inferred = true,
 		detail = ("other members are running, but do not get through to port %d of this node"):format(measured.port),
 		advice = ("allow TCP port %d from the other nodes in this node's firewall and its security group; `nft list ruleset` "
 			.. "or `iptables-save` shows the local rules"):format(measured.port) }

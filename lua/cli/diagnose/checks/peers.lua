@@ -7,9 +7,7 @@ local check = require "util.check"
 local clusters = require "facts.clusters"
 local connection = require "cli.diagnose.connection"
 local duration = require "util.duration"
-local health = require "report.health"
 local liveness = require "facts.liveness"
-local report_tls = require "report.tls"
 local tables = require "util.tables"
 local task = require "util.task"
 
@@ -19,13 +17,14 @@ local task = require "util.task"
 ---@field gone boolean?  the provider lists no running instance for it
 ---@field request Connection
 ---@field large Connection?  a request and a response that need packets of the full size
----@field samples {seconds: number?, error: string?, code: Code?}[]  of TCP handshakes
+---@field samples {seconds: number?, error: string?, code: Code?, paced: boolean?}[]  of TCP handshakes
 ---@field unresolved string?  why there are none
 
 local peers = { name = "peer" }
 
 local MAX_PEERS = 9
-local SAMPLES, SPACING = 40, 0.002 -- seconds
+local QUICK = { count = 20, spacing = 0.005 } -- seconds
+local PACED = { count = 14, spacing = 0.105, after = 0.25 } -- a burst may itself exceed a rate limit or a short queue
 local MIN_LOST = 3 -- so that the occasional loss on a working link is only a measurement
 local CONNECT_TIMEOUT = 0.9 -- seconds; Linux repeats a lost SYN after 1 s, which would hide the loss
 local LARGE = "//" .. ("x"):rep(2000) -- etcd redirects this path, and so sends it back
@@ -63,21 +62,34 @@ local function sample(address, port)
 	return { address = address, seconds = seconds, error = message, code = code }
 end
 
+local function take_series(samples, address, port, series, left)
+	local delays = {}
+	for i = 1, series.count do delays[i] = (i - 1) * series.spacing end
+	return assert(task.map(delays, function(delay)
+		if delay > 0 and delay + CONNECT_TIMEOUT > left() then return true end
+		task.sleep(delay)
+		local one = sample(address, port)
+		one.paced, samples[#samples + 1] = series == PACED, one
+		return true
+	end))
+end
+
 -- etcd tries every address of a host name, so one that works is enough.
-local function take_samples(peer)
-	local url, delays = assert(net.url(peer.url)), {}
+local function take_samples(peer, left)
+	local url = assert(net.url(peer.url))
 	local addresses, message = { net.address(url.host) and url.host or nil }, nil
 	if not addresses[1] then addresses, message = task.within(CONNECT_TIMEOUT / 2, net.resolve, url.host) end
 	peer.samples, peer.unresolved = {}, message
 	if not addresses then return true end
 	local tried = addresses[2] and task.map(addresses, function(address) return sample(address, url.port) end) or {}
 	local address = (tables.filter(tried, function(one) return one.seconds end)[1] or {}).address or addresses[1]
-	for i = 1, SAMPLES do delays[i] = i * SPACING end
-	peer.samples = assert(task.map(delays, function(delay)
-		task.sleep(delay)
-		return sample(address, url.port)
-	end))
-	return true
+	local quick = task.spawn(take_series, peer.samples, address, url.port, QUICK, left)
+	local function all_answered()
+		return #tables.filter(peer.samples, function(one) return one.code ~= "timeout" end) == QUICK.count
+	end
+	task.within(PACED.after, quick.join, quick)
+	if not all_answered() then take_series(peer.samples, address, url.port, PACED, left) end
+	return quick:join()
 end
 
 -- A wrong clock makes a certificate look expired, so the time is then read without verification.
@@ -98,7 +110,7 @@ end
 function peers.measure(input)
 	local tls = certificates.for_peers(input.run.policy.etcd.tls)
 	return assert(task.map(targets(input.facts), function(peer)
-		assert(task.all(function() return take_samples(peer) end,
+		assert(task.all(function() return take_samples(peer, input.left) end,
 			function() return send_requests(peer, tls, input.timeout) end))
 		return peer
 	end))
@@ -113,40 +125,41 @@ local function summarize(samples)
 	table.sort(times)
 	parts[1] = ("%d of %d connections succeeded"):format(#times, #samples) .. (times[1] and (" in %s (median), at most %s")
 		:format(duration.measured(times[(#times + 1) // 2]), duration.measured(times[#times])) or "")
-	for _, message in ipairs(check.sorted(errors)) do table.insert(parts, ("%d: %s"):format(errors[message], message)) end
+	for _, message in ipairs(check.sorted(errors)) do table.insert(parts, ("%s (%d)"):format(message, errors[message])) end
 	return #times, table.concat(parts, "; ")
 end
 
 -- Returns what the connections show, and their description.
 local function classify(peer, f)
 	local request, connected, text = peer.request, summarize(peer.samples)
+	local probe = clusters.probe_at(f, peer.url) or {}
+	local responds = request.outcome == "responded" or clusters.is_etcd(probe) and not probe.peer_connect_error
 	local refused = #tables.filter(peer.samples, function(one) return one.code == "refused" end)
-	local lost = #peer.samples - connected - refused
-	if connected == 0 and request.outcome == "responded" and refused == 0 then
-		return "works", "slow, with a response in " .. duration.measured(request.seconds)
+	local lost = tables.filter(peer.samples, function(one) return one.code and one.code ~= "refused" end)
+	if connected == 0 and refused == 0 and responds then
+		return "works", "etcd responds, but connecting takes more than " .. duration.measured(CONNECT_TIMEOUT)
 	elseif peer.unresolved then
 		return "unresolved", request.error or peer.unresolved
-	elseif lost >= MIN_LOST then
-		return (connected > 0 or refused >= MIN_LOST) and "lossy" or "unreachable", text
+	elseif connected == 0 and refused < MIN_LOST and lost[1] then
+		return "unreachable", text
+	elseif #lost >= MIN_LOST and tables.find(lost, "paced", true) then
+		return "lossy", text
 	elseif connected == 0 then
 		return "refused", text
+	elseif request.outcome == "silent" then
+		return responds and "works" or "silent", ("%s; %s"):format(text, request.error)
+	elseif lost[1] or (peer.large or {}).outcome ~= "silent" then
+		return "works", text
 	end
-	if request.outcome == "silent" then return "silent", ("%s; %s"):format(text, request.error) end
-	if lost > 0 or (peer.large or {}).outcome ~= "silent" then return "works", text end
-	-- A link that is only slow looks the same, but then the members stay healthy.
-	local state = health.of(f)
-	return (state.down[1] or not state.quorum) and "narrow" or "works",
+	-- A link that is only slow looks the same, but then both members stay healthy.
+	local own = clusters.probe_at(f, f.me.peer_urls[1]) or {}
+	return (probe.verdict == "no-quorum" or own.verdict == "no-quorum") and "narrow" or "works",
 		("%s; a small request got a response in %s, but one of 2 kB none within %s"):format(text,
 			duration.measured(request.seconds), duration.measured(peer.large.seconds))
 end
 
-local function tls_error(peer, f)
-	local failure = report_tls.failure_at(clusters.probe_at(f, peer.url), "peer")
-	return failure and failure.why
-end
-
 local function judge_tls(peer, view)
-	local message = tls_error(peer, view.facts)
+	local message = view.tls_error(peer.url, "peer")
 	if message then
 		view.fail("peer-tls", peer.name, message)
 	elseif net.url(peer.url).scheme ~= "https" then
@@ -154,7 +167,7 @@ local function judge_tls(peer, view)
 	elseif peer.request.outcome == "responded" then
 		view.ok("peer-tls", peer.name, "handshake and response in " .. duration.measured(peer.request.seconds))
 	else
-		view.skip("peer-tls", peer.name, "no response")
+		view.skip("peer-tls", peer.name, peer.request.error or "no response")
 	end
 end
 
@@ -172,11 +185,11 @@ local function judge_clock(peer, view, skewed)
 	local offset = clock_offset(peer)
 	if not offset then return view.skip("peer-clock", peer.name, "no response with a time") end
 	if math.abs(offset) <= MAX_OFFSET then
-		local bound = math.max(-peer.request.offset.least, peer.request.offset.most)
-		return view.ok("peer-clock", peer.name, ("within %d s of this node's"):format(math.ceil(bound)))
+		return view.ok("peer-clock", peer.name, ("%+.1f to %+.1f s from this node's"):format(peer.request.offset.least,
+			peer.request.offset.most))
 	end
 	view.fail("peer-clock", peer.name, describe_offset(offset) .. " this node's")
-	table.insert(skewed, { name = peer.name, offset = offset, breaks_tls = tls_error(peer, view.facts) })
+	table.insert(skewed, { name = peer.name, offset = offset, breaks_tls = view.tls_error(peer.url, "peer") })
 end
 
 local function names_of(list)
@@ -195,22 +208,23 @@ local function blame_links(by_kind, view)
 	local working = #by_kind.works + #by_kind.refused + #by_kind.silent
 	local lossy, unreachable = by_kind.lossy, by_kind.unreachable
 	if lossy[1] then
-		view.blame { stage = "network", replaces = { "port-filtered", "probe-failed" },
+		view.blame { stage = "environment", replaces = { "port-filtered", "probe-failed" },
 			detail = ("the network loses packets between this node and %s%s"):format(names_of(lossy),
 				working > 0 and ", but not to its other peers" or ""),
 			advice = ("repair the network link on %s: %s"):format(suspect(lossy, working), LOOK) }
 	end
 	if by_kind.narrow[1] then
-		view.blame { stage = "network",
+		view.blame { stage = "environment",
 			detail = ("only small packets get through between this node and %s"):format(names_of(by_kind.narrow)),
 			advice = ("correct the MTU on %s, so that it fits the network (`ip link`), or remove what drops or throttles large "
 				.. "packets there (`nft list ruleset`, `tc qdisc show`)"):format(suspect(by_kind.narrow, working)) }
 	end
 	if not unreachable[1] then return end
-	view.blame { stage = "network",
+	view.blame { stage = "environment",
 		detail = ("this node cannot connect to the peer port of %s"):format(names_of(unreachable)),
-		advice = ("make sure that %s %s up, and that TCP port %d is open between the nodes: check the routes and the "
-			.. "firewall on %s, and the security group"):format(names_of(unreachable), unreachable[2] and "are" or "is",
+		advice = ("make sure that %s %s up, and that TCP port %d is open between the nodes: check the routes "
+			.. "(`ip route`) and the firewall on %s, and the security group"):format(names_of(unreachable),
+			unreachable[2] and "are" or "is",
 			net.url(unreachable[1].url).port, suspect(unreachable, unreachable[2] and working or 0)) }
 end
 

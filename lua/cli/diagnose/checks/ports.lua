@@ -3,7 +3,6 @@
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
 local certificates = require "etcd.certificates"
-local clusters = require "facts.clusters"
 local connection = require "cli.diagnose.connection"
 local duration = require "util.duration"
 local fork = require "util.fork"
@@ -13,15 +12,15 @@ local overrides = require "etcd.overrides"
 local sockets = require "util.sockets"
 local tables = require "util.tables"
 local task = require "util.task"
-local tls = require "report.tls"
 
 ---@class PortMeasurement : Connection
 ---@field url string
 ---@field kind "peer"|"client"
----@field listens boolean
+---@field listens boolean  before and after the attempt
 ---@field queued integer  connections that wait to be accepted
 ---@field owner {pid: integer, name: string}?  if etcd is not running
----@field foreign boolean?  no interface has the address, so there was no attempt
+---@field foreign boolean?  no interface has the address, and it does not respond
+---@field own boolean  it is this node's advertised address, rather than a floating one
 
 local ports = { name = "port" }
 
@@ -38,20 +37,20 @@ local function listed(run, f, name)
 	return overrides.setting(run.policy, name) or own and table.concat(own, ",")
 end
 
--- A wildcard stands for this node's own address and for loopback.
+-- A wildcard stands for this node's own address or, behind NAT, for loopback.
 local function addresses(run, f)
 	local list, own = {}, f.me.own or net.address(f.me.address)
 	local function add(kind, url, host)
 		local text = host and net.address(host) and net.join(url.scheme, host, url.port)
 		if text and not tables.find(list, "url", text) then
-			table.insert(list, { kind = kind, url = text, host = host, port = url.port })
+			table.insert(list, { kind = kind, url = text, host = host, port = url.port, own = host == own })
 		end
 	end
 	for _, setting in ipairs(SETTINGS) do
 		for text in tostring(listed(run, f, setting[2]) or ""):gmatch "[^,]+" do
 			local url = net.url(text) or {}
-			if (url.host == "0.0.0.0" or url.host == "::") and identity.is_local(own) then add(setting[1], url, own) end
-			add(setting[1], url, LOOPBACK[url.host] or url.host)
+			local wildcard = url.host == "0.0.0.0" or url.host == "::"
+			add(setting[1], url, wildcard and identity.is_local(own) and own or LOOPBACK[url.host] or url.host)
 		end
 	end
 	return list
@@ -66,16 +65,19 @@ function ports.measure(input)
 		local listener = tables.filter(listeners, function(one) return sockets.serves(one, address) end)[1]
 		local lookup = listener and not (f.me.running or f.data_dir.locked)
 			and task.spawn(task.within, input.timeout, fork.call, "/proc", sockets.owner, listener, "")
-		local found = { foreign = true }
-		if identity.is_local(address.host) or address.host == "::1" then
+		local found, is_local = {}, identity.is_local(address.host) or address.host == "::1"
+		if is_local or address.own and listener then -- a route of the type local needs no interface
 			-- A certificate need not name every listen address, and the response is not used.
 			local credentials = address.kind == "peer" and certificates.for_peers(files) or certificates.for_clients(files)
 			credentials.verify = false
 			found = connection.try(address.url, credentials, input.timeout)
 		end
 		---@cast found PortMeasurement
-		found.url, found.kind, found.listens, found.queued = address.url, address.kind, listener ~= nil,
-			listener and listener.queued or 0
+		found.own, found.foreign = address.own, not is_local and (found.outcome or "dropped") == "dropped"
+		local after = listener and tables.find(sockets.listeners(), "inode", listener.inode)
+		found.url, found.kind, found.listens, found.queued = address.url, address.kind, after ~= nil,
+			after and math.max(listener.queued, after.queued) or 0
+		if listener and not after and found.outcome ~= "responded" then found.outcome = "closed" end
 		if lookup then
 			local pid, name = lookup:join()
 			found.owner = pid and { pid = pid, name = name }
@@ -85,7 +87,7 @@ function ports.measure(input)
 end
 
 local OUTCOMES = { refused = "connection refused", dropped = "the connection times out",
-	silent = "connected, but no response" }
+	silent = "connected, but no response", closed = "the listener closed during the test" }
 
 -- The service's own processes may hold a port at any moment, so one of those counts only once etcd has found it in use.
 local function intruder(port, view)
@@ -110,19 +112,20 @@ local function judge_port(port, view, filtered, taken)
 		end
 		return view.fail("port", port.url, detail)
 	elseif port.foreign then
-		local fails = view.facts.host.foreign or port.listens
+		local fails = port.own and (view.facts.host.foreign or port.listens)
 		return (fails and view.fail or view.skip)("port", port.url, "no network interface has that address")
 	elseif port.outcome == "responded" or port.outcome == "broken" then
-		local failure = tls.failure_at(clusters.probe_at(view.facts, view.facts.me.peer_urls[1]), port.kind)
-		if failure then return view.fail("port", port.url, "connected, but TLS fails: " .. failure.why) end
+		local failure = view.tls_error(view.facts.me.peer_urls[1], port.kind)
+		if failure then return view.fail("port", port.url, "connected, but TLS fails: " .. failure) end
 		return view.ok("port", port.url, (port.outcome == "responded" and "response in " or "connected in ")
 			.. duration.measured(port.seconds))
 	elseif port.outcome == "refused" and not port.listens then
 		return view.skip("port", port.url, "connection refused, as nothing listens there"
 			.. (view.running and " in this network namespace" or " while etcd is not running"))
 	end
-	view.fail("port", port.url, OUTCOMES[port.outcome] .. (is_filtered(port) and port.listens and ", although a process "
-		.. "listens there" or port.queued > 0 and ("; %d connections wait to be accepted"):format(port.queued) or ""))
+	local outcome = port.outcome == "dropped" and port.code == "unreachable" and port.error or OUTCOMES[port.outcome]
+	view.fail("port", port.url, outcome .. (is_filtered(port) and port.listens and ", although a process "
+		.. "listens there" or port.queued > 0 and ("; connections that wait to be accepted: %d"):format(port.queued) or ""))
 	if is_filtered(port) then table.insert(filtered, port) end
 end
 
@@ -134,7 +137,7 @@ local function blame_filter(filtered, view)
 	end
 	view.blame { stage = "node", replaces = { "port-filtered" },
 		detail = ("a firewall on this node %s connections to %s"):format(
-			filtered[1].outcome == "dropped" and "drops" or "rejects", table.concat(urls, ", ")),
+			filtered[1].code == "timeout" and "drops" or "rejects", table.concat(urls, ", ")),
 		advice = ("allow TCP port%s %s in this node's firewall; `nft list ruleset` or `iptables-save` shows its rules")
 			:format(numbers[2] and "s" or "", table.concat(numbers, " and ")) }
 end
@@ -150,10 +153,11 @@ function ports.judge(measured, view)
 	for _, owner in ipairs(taken) do
 		view.blame { stage = "node",
 			detail = ("etcd cannot listen at %s, because %s (process %d) does"):format(owner.url, owner.name, owner.pid),
-			advice = ("stop that process or move it to another port; `ps -o unit,args %d` shows what it is"):format(owner.pid) }
+			advice = ("stop that process and disable its unit, or move it to another port; `ps -o unit,args %d` shows what it "
+				.. "is"):format(owner.pid) }
 	end
 	if filtered[1] then blame_filter(filtered, view) end
-	local lost = tables.filter(measured, function(port) return port.foreign and port.listens end)[1]
+	local lost = tables.filter(measured, function(port) return port.foreign and port.own and port.listens end)[1]
 	if lost then
 		view.blame { stage = "node", advice = "bring the interface up, or give it that address again",
 			detail = ("etcd listens at %s, but no active network interface has that address"):format(lost.url) }

@@ -7,8 +7,9 @@ local chooser = require "launch.chooser"
 local etcd_version = require "etcd.version"
 local launch_program = require "launch.program"
 local launches = require "launch.launches"
-local shell = require "util.shell"
+local pending = require "launch.pending"
 local tables = require "util.tables"
+local task = require "util.task"
 local trial = require "launch.trial"
 
 ---@class ProgramMeasurement
@@ -21,84 +22,92 @@ local program = { name = "program" }
 
 local ETCD = "%f[^/\0]etcd[-v%d.]*$"
 
--- Returns the command that `env` runs, with the PATH that it sets.
+-- Returns the command that `env` runs, and the variables that it sets.
 local function without_env(argv)
-	local first, search = argv[1]:find "%f[^/\0]env$" and 2 or 1, nil
+	local first, env = argv[1]:find "%f[^/\0]env$" and 2 or 1, {}
 	while first > 1 and (argv[first] or ""):find "^[%a_][%w_]*=" do
-		search, first = argv[first]:match "^PATH=(.*)" or search, first + 1
+		local name, value = argv[first]:match "^(.-)=(.*)$"
+		env[name], first = value, first + 1
 	end
-	if not argv[first] or argv[first]:find "^%-" then return argv end
-	return { table.unpack(argv, first) }, search
+	if not argv[first] or argv[first]:find "^%-" then return argv, {} end
+	return { table.unpack(argv, first) }, env
 end
 
--- Returns the command line, and who names it. A unit that starts etcd itself ignores the policy's `exec`.
+-- Returns the command line, and who names it. A unit that starts etcd itself ignores the policy's `exec`. A function
+-- there would need this node's configuration, so its last result stands in.
 local function command(policy, unit, record)
-	if unit and unit.started and unit.argv[1] and not table.concat(unit.argv, " "):find "etcd%-bootstrap" then
-		return unit.argv, "unit"
-	end
-	local argv = policy.exec and not policy.last_good and launch_program.expected(policy)
-	if argv then return argv, "policy" end
+	if unit and unit.argv[1] and not table.concat(unit.argv, " "):find "etcd%-bootstrap" then return unit.argv, "unit" end
+	if type(policy.exec) == "table" and not policy.last_good then return policy.exec, "policy" end
 	return record.running and record.running.argv, "record"
 end
 
--- Returns the path at which the service finds a program, and whether that is known. Its PATH may differ from ours.
-local function locate(name, search, record)
+-- Returns the path at which the service finds a program, and whether that is certain. Its PATH may differ from ours.
+local function locate(name, search, source, record)
 	local recorded = tables.find((record.running or {}).programs, "name", name) or {}
-	if name:find "/" then return name, recorded.path ~= nil end
+	if name:find "^/" then return name, recorded.path ~= nil or source == "unit" end
 	for directory in (search or ""):gmatch "[^:]+" do
 		if fs.stat(directory .. "/" .. name, { follow = true }) then return directory .. "/" .. name, true end
 	end
 	if search then return search:match "^[^:]*" .. "/" .. name, true end
-	local last = type(recorded.path) == "string" and recorded.path or nil
+	local last = type(recorded.path) == "string" and recorded.path:find "^/" and recorded.path or nil
 	return last and fs.stat(last, { follow = true }) and last or etcd_version.path(name) or last or name, last ~= nil
 end
 
--- (waits) Runs etcd with --version. It then parses its flags, but opens no file and no port.
-local function try(found, argv, input, record)
-	local policy, path = input.run.policy, found.path
-	found.error = argv[2] and trial.flags { path, table.unpack(argv, 2) }
-	if found.error then
-		found.error = found.error .. "; correct that flag in the policy key `exec`"
-		return
-	end
-	found.version = etcd_version.of(path, etcd_version.environment(policy))
-	if found.version then
-		found.error = chooser.choose({ last_good = record.last_good }, input.facts,
-			{ installed = found.version, previous = argv }).reason
-		return
-	end
+local function has_own_files(unit)
+	return tables.any({ "RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths" }, function(name)
+		return (unit.properties[name] or "") ~= ""
+	end)
+end
+
+-- (waits) Returns why a file cannot be etcd's binary. It may also fail for lack of the service's variables.
+local function damage(path)
 	local file <close> = privilege.open(path)
-	if file and file:read(2) ~= "#!" then -- a script may do anything with its arguments
-		found.error = ("the program %s does not run: `%s --version` prints no version; reinstall etcd")
-			:format(path, shell.word(path))
+	local magic = file and file:read(4) or "#!"
+	if magic:find "^#!" then return nil end
+	local result, why = magic == "\x7fELF" and proc.run { path, "--version" }, nil
+	if result == false then
+		why = "it is not a binary"
+	elseif result and (result.signal or result.status == 126) then
+		why = result.signal and "it is killed by signal " .. result.signal or "it cannot be executed here"
 	end
+	return why and ("the program %s does not run: %s; reinstall etcd"):format(path, why)
+end
+
+-- (waits) Runs etcd with --version. It then parses its flags, but opens no file and no port.
+local function try(path, flags, input, record)
+	local version = etcd_version.of(path, etcd_version.environment(input.run.policy))
+	if not version then return { path = path, error = damage(path) } end
+	local refusal = flags[1] and flags[#flags] ~= "--" and trial.flags { path, table.unpack(flags) }
+	local choice = chooser.choose({ last_good = record.last_good }, input.facts,
+		{ installed = version, previous = { path } })
+	return { path = path, version = version,
+		error = refusal and refusal .. "; correct that flag in the policy key `exec`" or choice.reason }
 end
 
 ---@param input CheckInput
 ---@return ProgramMeasurement
 function program.measure(input)
-	local f, policy, record = input.facts, input.run.policy, launches.read(input.run.state)
-	local argv, source = command(policy, input.unit(), record)
-	if not argv then return { untested = "neither the policy key `exec` nor a systemd unit names it" } end
-	local search
-	argv, search = without_env(argv)
-	local path, known = locate(argv[1], search, record)
-	local _, _, code = fs.stat(path, { follow = true })
-	if path:find "^[^/].*/" or code == "denied" and proc.uid() ~= 0 then
-		return { path = path, untested = "this command may not see the same file as the service" }
+	local f, policy, record, unit = input.facts, input.run.policy, launches.read(input.run.state), input.unit()
+	local words, source = command(policy, unit, record)
+	if not words then return { untested = "neither the policy key `exec` nor a systemd unit is known to name it" } end
+	local argv, env = without_env(words)
+	local path, certain = locate(argv[1], env.PATH, source, record)
+	local stat, _, code = fs.stat(path, { follow = true })
+	local may_be_elsewhere = f.me.running or f.data_dir.locked or policy.etcd.image or (f.supervisor or {}).running or unit
+	if argv[1]:find "^[^/].*/" or path:find "%$" or unit and has_own_files(unit)
+		or not stat and (code == "denied" or may_be_elsewhere and not certain) then
+		return { path = path, untested = "the service may find it where this command does not" }
+	end
+	-- Root opens nothing that another user can replace, or has named in a record.
+	local named = source == "unit" or path == etcd_version.path(source == "policy" and argv[1] or "etcd")
+	if stat and (not named or privilege.writer(path)) then
+		return { path = path, error = not pending.stat(path) and ("the program %s is not an executable file; reinstall it or "
+			.. "run chmod +x on it"):format(path) or nil }
 	end
 	local found = { path = path, error = launch_program.uninstalled(path) }
-	local elsewhere = f.me.running or f.data_dir.locked or policy.etcd.image or (f.supervisor or {}).running
-	if code == "missing" and not known and source ~= "unit" and elsewhere then
-		return { path = path, untested = "it is not found here, but the service may have another PATH or root directory" }
-	end
-	-- Root runs nothing on the word of a record, or of a file that another user can replace, unless the policy names it.
-	local trusted = source == "policy" and path == etcd_version.path(argv[1])
-		or (source == "unit" or path == etcd_version.path "etcd") and not privilege.writer(path)
-	if not found.error and trusted and path:find(ETCD) then
-		try(found, source == "policy" and argv or { path }, input, record)
-	end
-	return found
+	if found.error or not path:find(ETCD) then return found end
+	return task.within(input.left(), try, path, source == "policy" and { table.unpack(argv, 2) } or {}, input, record)
+		or found
 end
 
 ---@param measured ProgramMeasurement
@@ -107,7 +116,8 @@ function program.judge(measured, view)
 	if view.standby or measured.untested then
 		return view.skip("program", measured.path, measured.untested or "this node is a standby")
 	elseif not measured.error then
-		return view.ok("program", measured.path, measured.version and "etcd " .. measured.version or "it is executable")
+		return view.ok("program", measured.path,
+			measured.version and "etcd " .. measured.version or "it is executable, but was not run")
 	end
 	view.fail("program", measured.path, measured.error)
 	view.blame { stage = view.running and "latent" or "node",

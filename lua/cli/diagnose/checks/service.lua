@@ -5,6 +5,7 @@ local net = require "core.net"
 local advice = require "report.advice"
 local attribution = require "report.attribution"
 local causes = require "report.causes"
+local plan = require "sdk.plan"
 local shell = require "util.shell"
 local sockets = require "util.sockets"
 local tables = require "util.tables"
@@ -19,33 +20,33 @@ local service = { name = "service" }
 local STOPPED = { "not-started", "member-down/local", "no-quorum/local", "learner-stuck/local", "too-few-voters/local" }
 
 -- Returns the process that listens at an address if it is one of ours, and stopped.
-local function suspended_at(listeners, to)
-	for _, listener in ipairs(to and listeners or {}) do
-		local pid, name
-		if sockets.serves(listener, to) then pid, name = sockets.owner(listener, "etcd") end
-		local stat = pid and fs.read(("/proc/%d/stat"):format(pid)) or ""
-		if stat:find "%) T [^)]*$" then return { pid = pid, name = name } end
-	end
+local function suspended_at(to)
+	local pid, name = sockets.owner_at(to, "etcd")
+	local stat = pid and fs.read(("/proc/%d/stat"):format(pid)) or ""
+	return stat:find "%) T [^)]*$" and { pid = pid, name = name } or nil
 end
 
 ---@param input CheckInput
 ---@return ServiceMeasurement
 function service.measure(input)
-	local me, listen, listeners = input.facts.me, input.run.policy.keep.listen, sockets.listeners()
+	local me, listen = input.facts.me, input.run.policy.keep.listen
 	local peer, suspended = me.peer_urls[1] and net.url(me.peer_urls[1]), {}
-	suspended[1] = suspended_at(listeners, peer and { host = me.own or peer.host, port = peer.port })
+	suspended[1] = peer and suspended_at { host = me.own or peer.host, port = peer.port } or nil
 	if (input.facts.supervisor or {}).unresponsive and listen then
-		local own = suspended_at(listeners, { host = listen.address, port = listen.port })
+		local own = suspended_at { host = listen.address, port = listen.port }
 		if own and not tables.find(suspended, "pid", own.pid) then table.insert(suspended, own) end
 	end
-	-- The package's unit exists even if something else runs etcd.
-	local unit = input.unit()
-	return { unit = unit and (unit.started or input.facts.supervisor) and unit or nil, suspended = suspended }
+	return { unit = input.unit(), suspended = suspended }
 end
 
 local function describe(measured, view)
 	local status, parts = view.facts.supervisor or {}, {}
-	if measured.unit then parts[1] = ("%s is %s"):format(measured.unit.name, measured.unit.state) end
+	local unit = measured.unit
+	if unit then
+		parts[1] = ("%s %s %s%s%s"):format(unit.name, unit.state == "failed" and "has" or "is", unit.state,
+			unit.disabled and " and disabled" or "",
+			unit.restarts > 0 and (", after %s"):format(plan.count(unit.restarts, "automatic restart")) or "")
+	end
 	table.insert(parts, status.unresponsive and "the supervisor does not respond"
 		or status.running and "the supervisor is in state " .. status.state or "no supervisor is running")
 	table.insert(parts, view.standby and "this node is a standby"
@@ -80,8 +81,10 @@ local function blame_stopped_unit(unit, view)
 			advice = table.concat({ ("run `systemctl unmask %s`%s"):format(name, starts and ", and start the service" or ""),
 				advice.hidden_data(view.facts) }, ". ") }
 	elseif unit.state == "inactive" and starts and not view.facts.host.hand_over then
-		view.blame { stage = "service", replaces = STOPPED, detail = ("the unit %s is stopped"):format(unit.name),
-			advice = table.concat({ ("start the service with `systemctl start %s`"):format(name),
+		view.blame { stage = "service", replaces = STOPPED,
+			detail = ("the unit %s is stopped%s"):format(unit.name, unit.disabled and " and disabled" or ""),
+			advice = table.concat({
+				("start the service with `systemctl %s %s`"):format(unit.disabled and "enable --now" or "start", name),
 				advice.hidden_data(view.facts) }, ". ") }
 	end
 end
@@ -109,7 +112,7 @@ end
 -- The supervisor has other rights, mounts and variables than this command, and only its view decides whether etcd
 -- starts. Beside a running etcd, its not-ready only repeats what the probes show.
 local function adopt(view, theirs)
-	local cause = { stage = "latent", detail = "the supervisor reports: " .. theirs.detail,
+	local cause = { stage = "reported", detail = "the supervisor reports: " .. theirs.detail,
 		advice = attribution.without_referral(theirs.advice) }
 	if theirs.cause == "not-ready" and not view.running then
 		if tables.find(view.problems, "cause", "etcd-down") or tables.find(view.problems, "detail", theirs.detail) then
@@ -121,6 +124,7 @@ local function adopt(view, theirs)
 	elseif theirs.severity == "critical" and (causes.get(theirs.cause) or {}).external then
 		cause.stage = "node"
 	end
+	if cause.stage == "reported" then cause.detail = "the supervisor saw this in its last pass: " .. theirs.detail end
 	view.blame(cause)
 end
 
