@@ -126,8 +126,8 @@ function advice.resolve(f, names)
 	local text = names[2] and "correct the host names of %s, which do not resolve"
 		or "correct the host name of %s, which does not resolve"
 	local given = f.inventory and on_guessed_names(f.inventory)
-	return ("%s: %s the DNS zone and this node's resolver"):format(text:format(advice.names(names)),
-		given and given .. ". Otherwise check" or "check the policy key `discover`,")
+	return ("%s: %s the DNS zone and this node's resolver, including /etc/hosts"):format(
+		text:format(advice.names(names)), given and given .. ". Otherwise check" or "check the policy key `discover`,")
 end
 
 return advice

@@ -82,7 +82,7 @@ function attribution.without_referral(text)
 	return rest ~= "" and rest:sub(3) or nil
 end
 
-local CONDITIONS = tables.set "Also If Once Only Otherwise To Unless"
+local CONDITIONS = tables.set "Also If Once Only Otherwise To"
 
 ---Splits advice into steps. A sentence begins a step only if it has its own condition, so that no step is separated
 ---from its precondition or its warning.

@@ -114,10 +114,9 @@ end
 -- Other nodes depend on the store's owner and mode, so no command may change them.
 local function store_remedy(policy, one, uid)
 	if one.owner_uid == 0 or one.owner_uid == uid then
-		return ("check that the shared storage is mounted. If no other node uses the store yet, %smake UID %d the owner of "
-			.. "%s with full access, and run the service as that UID on every node. Otherwise keep the owner, and compare "
-			.. "this node's user and mount with theirs"):format(
-			one.directory and "" or "create it, let that user reach it, ", uid, one.wanted)
+		return ("check that the shared storage is mounted. Then, unless a node uses the store as another UID, %smake UID %d "
+			.. "the owner of %s and its files, with full access. Otherwise keep the owner, and compare this node's user and "
+			.. "mount with theirs"):format(one.directory and "" or "create it, let that user reach it, and ", uid, one.wanted)
 	end
 	return ("keep the store's owner, on which other nodes may depend: it is UID %d, and the service has UID %d here. If "
 		.. "the other nodes run as UID %d, %s. If they do not, compare this node's mount with theirs")
@@ -277,7 +276,8 @@ end
 ---@return string detail, string advice
 function permissions.describe(one)
 	if one.read_only then
-		return one.path .. " is on a read-only file system", "mount that volume for writing"
+		return one.path .. " is on a read-only file system", "mount that volume for writing (also in /etc/fstab), and "
+			.. "restart the service if its sandbox still has the old mount"
 	elseif one.not_file then
 		return ("the lock %s, which belongs to %s, is not a regular file"):format(one.path, one.owner), "move it away"
 	end

@@ -54,6 +54,9 @@ local RULES = {
 	{ class = "crash", "cannot allocate memory", "too many open files", "file descriptor limit", "no locks available",
 		"input/output error", "disk quota exceeded", "file too large",
 		advice = "Check this node's resource limits and the volume that holds DATA_DIR" },
+	{ class = "crash", anywhere = true, "runtime/cgo: pthread_create failed", "runtime: failed to create new OS thread",
+		advice = "etcd cannot create a thread, so raise its limit on tasks (TasksMax= and LimitNPROC= in the unit, or its "
+			.. "cgroup's pids.max)" },
 	{ class = "data", "illegal tag" }, -- a zeroed record, whatever was being decoded
 	{ class = "version", "panic: not implemented", "unmarshal should never fail",
 		"is lower than determined cluster version", "version \\?\"[%d.]+\\?\" is not supported" },

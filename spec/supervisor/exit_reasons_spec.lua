@@ -63,6 +63,14 @@ describe("endings", function()
 		end
 	end)
 
+	it("names the limit on tasks if Go cannot create a thread, with or without cgo", function()
+		for _, text in ipairs { "runtime/cgo: pthread_create failed: Resource temporarily unavailable\nSIGABRT: abort\n",
+			"runtime: failed to create new OS thread (have 3 already; errno=11)\nfatal error: newosproc\n" } do
+			local exit = endings.read({ status = 2 }, text, true)
+			assert.same({ "again", "TasksMax=" }, { exit.answer, exit.why:match "TasksMax=" })
+		end
+	end)
+
 	it("tells what to do about the v2 API", function()
 		for _, words in ipairs { "panic: detected disallowed v2 WAL for stage", "panic: illegal v2store content" } do
 			assert.matches("remove --enable-v2 on all nodes", endings.read({ status = 2 }, words .. "\n").why, 1, true)

@@ -71,14 +71,14 @@ local CLIENTS_DROPPED = "etcd responds on its peer port. Run `etcd-bootstrap sta
 local PORT_ADVICE = {
 	refused = {
 		"etcd responds on its other port. Unless it is just stopping, check that it listens on that address and port "
-			.. "(`ss -ltn` on NODES). If it does, " .. FIREWALL,
+			.. "(`ss -ltn` on NODES), and then " .. FIREWALL,
 		"start the service, with the same instance list, on NODES and wherever else it is stopped. If it is running, check "
 			.. "that it uses TCP ports %d and %d (the policy keys etcd.client_port and etcd.peer_port), and that no firewall "
 			.. "rejects them",
 	},
 	dropped = {
 		"the other port can be reached, so " .. FIREWALL,
-		"the cause is unknown. If the node is up and has the listed address, " .. FIREWALL,
+		"the cause is unknown; if the node is up and has the listed address, " .. FIREWALL,
 	},
 }
 

@@ -139,6 +139,21 @@ describe("diagnose", function()
 		kept.stop_all(w, "a b c")
 	end)
 
+	world.it("finds a password that etcd no longer accepts", function(w)
+		local file = w.root .. "/password"
+		world.write(file, "first")
+		w.etcd.user, w.etcd.password_file = "'root'", ("%q"):format(file)
+		w:founded "a"
+		assert.equal("ok", tables.find(diagnose(w, "a").checks, "name", "etcd-login").result) -- authentication is off
+		for _, words in ipairs { "user add root:first", "user grant-role root root", "auth enable" } do
+			world.succeed("sh", "-c", ("etcdctl --endpoints=%s %s"):format(w:client "a", words))
+		end
+		assert.equal("", failed(diagnose(w, "a")))
+		world.write(file, "second")
+		await_first_advice(w, "a", "login as root was rejected; check the policy key `etcd.user` and the password in")
+		w:stop "a"
+	end)
+
 	world.it("finds a program that the next start cannot run, and a process that has taken a port", function(w)
 		local path, etcd = w.root .. "/etcd", world.succeed("sh", "-c", "command -v " .. world.etcd):gsub("%s+$", "")
 		local function install(script) world.succeed("sh", "-ec", 'rm -f "$0"; ' .. script, path, etcd) end

@@ -1,10 +1,11 @@
--- Tests the local etcd as a member: its leader, lag and alarms, and its own figures for fsync and leader changes.
+-- Tests the local etcd as a member: its leader, lag, alarms and login, and its figures for fsync and leader changes.
 -- SPDX-License-Identifier: MIT
 local advice = require "report.advice"
 local backend = require "etcd.backend"
 local certificates = require "etcd.certificates"
 local clusters = require "facts.clusters"
 local duration = require "util.duration"
+local login = require "etcd.login"
 local members = require "report.members"
 local plan = require "sdk.plan"
 local tables = require "util.tables"
@@ -12,6 +13,7 @@ local task = require "util.task"
 
 ---@class MemberMeasurement
 ---@field metrics BackendMetrics?
+---@field login {error: string?, code: Code?}?  if the policy has a user
 
 local member = { name = "etcd" }
 
@@ -19,12 +21,25 @@ local function own_probe(f)
 	return clusters.probe_at(f, f.me.peer_urls[1]) or {}
 end
 
+-- Some versions answer the probes without a login, but backups and membership changes need one.
+local function try_login(input, probe)
+	local policy = input.run.policy
+	if not policy.etcd.user then return nil end
+	if input.run.memory.login.token then return {} end
+	if probe.verdict ~= "quorum" then return { error = "local etcd has no quorum" } end
+	local session = login.new(policy.etcd, certificates.for_clients(policy.etcd.tls))
+	local _, message, code = task.within(input.timeout, login.renew, session, { probe.client_url }, probe.api)
+	return { error = message, code = code }
+end
+
 ---@param input CheckInput
 ---@return MemberMeasurement
 function member.measure(input)
 	local url = input.facts.me.running and own_probe(input.facts).client_url
 	local via = { endpoints = { url }, api = "/v3", tls = certificates.for_clients(input.run.policy.etcd.tls) }
-	return { metrics = url and (task.within(input.timeout, backend.metrics, via) or {})[url] or nil }
+	local attempt = task.spawn(try_login, input, own_probe(input.facts))
+	local metrics = url and (task.within(input.timeout, backend.metrics, via) or {})[url]
+	return { metrics = metrics or nil, login = attempt:join() }
 end
 
 local function judge_leader(cluster, probe, view)
@@ -60,6 +75,13 @@ local function judge_alarms(cluster, view)
 	view.skip("etcd-alarms", nil, "no member with quorum responds")
 end
 
+local function judge_login(attempt, view)
+	if not attempt.error then return view.ok("etcd-login", nil, "etcd does not reject etcd.user") end
+	if attempt.code ~= "auth" then return view.skip("etcd-login", nil, attempt.error) end
+	view.fail("etcd-login", nil, attempt.error)
+	view.blame { stage = "latent", detail = "this node can neither take backups nor change members: " .. attempt.error }
+end
+
 local function judge_figures(metrics, view)
 	local fsync = metrics.fsync
 	local reason = view.running and "etcd's /metrics is unavailable, or lacks it" or "etcd is not running"
@@ -81,6 +103,7 @@ function member.judge(measured, view)
 	judge_leader(cluster, probe, view)
 	judge_lag(cluster, probe, view)
 	judge_alarms(cluster, view)
+	if measured.login then judge_login(measured.login, view) end
 	judge_figures(measured.metrics or {}, view)
 end
 
