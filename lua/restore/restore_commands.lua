@@ -107,15 +107,97 @@ local function on_machine(o, founder, token, file)
 	return list
 end
 
+-- Returns a path as the account's commands name it. They start in its tree, whose parents may be closed to it.
+---@param account EtcdAccount
+local function within(account, path)
+	local top = account.data.path
+	return (path .. "/"):sub(1, #top + 1) == top .. "/" and "." .. path:sub(#top + 1) or path
+end
+
+-- Returns a command that root runs as the account, without root's variables and controlling terminal.
+---@param account EtcdAccount
+local function as_account(account, command)
+	local name = account.name
+	local ids = name and ("--reuid=%s --regid=$(id -g %s) --init-groups"):format(name, name)
+		or ("--reuid=%d --regid=%d --clear-groups"):format(account.uid, account.gid)
+	return ('(cd %s && env -i PATH="$PATH" $(test $(id -u) != 0 || echo setsid -w setpriv %s) %s)')
+		:format(word(account.data.path), ids, command)
+end
+
+---@param account EtcdAccount
+local function owner(account)
+	return account.name and account.name .. ":" or ("%d:%d"):format(account.uid, account.gid)
+end
+
+-- Returns a command that creates a directory for the account. Only root may be able to change its parent.
+---@param account EtcdAccount
+local function provide(account, path)
+	return ("mkdir -p -m 700 %s && { test $(id -u) != 0 || find %s -maxdepth 0 -type d -user 0 -exec chown %s {} +; }")
+		:format(word(path), word(path), owner(account))
+end
+
+-- Like on_machine, and in the same order. Root touches no path that the account can change.
+---@param o table
+---@param founder Founder
+---@param token string
+---@param file string  the snapshot
+---@return string[]
+local function on_machine_as_account(o, founder, token, file)
+	local account, list = o.account, {}
+	local function add(command) table.insert(list, command) end
+	local function as_user(command) add(as_account(account, command)) end
+	local dir, wal = within(account, account.data_dir), account.wal_dir and within(account, account.wal_dir)
+	local suffix, wal_by_root = ".restoring-" .. etcd.hex(o.lost), wal and not account.wal
+	local work, wal_work = dir .. "/member" .. suffix, wal and wal .. suffix
+	local in_wal_parent = wal_by_root and add or as_user
+	local make_in_wal_parent = wal_by_root and function(path) add(provide(account, path)) end
+		or function(path) as_user("mkdir -p -m 700 " .. word(path)) end
+	local function clean_up()
+		as_user("rm -rf " .. word(work))
+		if wal then in_wal_parent("rm -rf " .. word(wal_work)) end
+	end
+	for _, tree in ipairs { account.data, account.wal } do
+		local command = provide(account, tree.path)
+		if not tree.owned then command = ("test -e %s || { %s; }"):format(word(tree.path), command) end
+		if command ~= list[1] then add(command) end
+	end
+	clean_up()
+	as_user("mkdir -p -m 700 " .. words(dir, work))
+	if wal then make_in_wal_parent(wal_work) end
+	add(("%s <%s"):format(as_account(account, "dd status=none bs=1M of=" .. word(work .. "/snapshot")), word(file)))
+	local function via_cwd(path) return (path:gsub("^%.", "/proc/self/cwd")) end -- etcdutl makes its paths absolute
+	as_user(command_line(restore.etcdutl(work .. "/snapshot", { data_dir = via_cwd(work .. "/data"),
+		wal_dir = wal and via_cwd(wal_work .. "/wal"), members = o.founders, name = founder.name, token = token },
+		{ checksum = o.best, program = o.etcdutl })))
+	if wal then in_wal_parent("sh -c " .. word(aside(wal))) end
+	as_user("sh -c " .. word(aside(dir .. "/member")))
+	as_user("mv -T " .. words(work .. "/data/member", dir .. "/member"))
+	if wal then
+		-- If root moved the directory, it could put the account's link where root trusts it. The WAL is a single file.
+		make_in_wal_parent(wal)
+		as_user(("find %s -name '*.wal' -exec mv -t %s {} +"):format(word(wal_work .. "/wal"), word(wal)))
+	end
+	clean_up()
+	return list
+end
+
+-- A copy that fails must not replace an earlier one.
+---@param account EtcdAccount
+local function copy_as_account(account, file)
+	local read = as_account(account, "cat " .. word(within(account, account.data_dir) .. "/member/snap/db"))
+	return ("(umask 077 && %s >%s) && mv -T %s"):format(read, word(file .. ".part"), words(file .. ".part", file))
+end
+
 -- o: {lost = id, best = who is asked for the snapshot, nil: nobody can be, founders = the new members,
--- etcd = the policy's, token = the configured one, version = etcd's, etcdutl = the result of etcdutl.find}
+-- etcd = the policy's, token = the configured one, version = etcd's, etcdutl = the result of etcdutl.find,
+-- account = the result of etcd_account.find}
 -- The token makes of the same addresses another cluster than the one that was lost, so that no old disk
 -- can come back; whoever works it out again for this loss gets the same.
 ---@return Restoration
 function restore.commands(o)
 	local hex = etcd.hex(o.lost)
 	local set = o.etcd
-	local dir = set.data_dir or "/var/tmp/etcd"
+	local dir = o.account and o.account.data.path or set.data_dir or "/var/tmp/etcd"
 	local file = ("%s.%s.snapshot"):format(dir, hex)
 	local made = { token = ("%s-after-%s"):format(o.token, hex), file = file, snapshot = {}, machines = {} }
 	made.cluster_id = etcd.identify(o.founders, made.token)
@@ -123,11 +205,14 @@ function restore.commands(o)
 		table.insert(made.snapshot, ("%setcdctl --endpoints=%s%s snapshot save %s"):format(
 			etcd_version.at_least(o.version, "3.4") == false and "ETCDCTL_API=3 " or "",
 			word(o.best.client_url), access(set), word(file)))
+	elseif o.account then
+		table.insert(made.snapshot, copy_as_account(o.account, file))
 	else
 		table.insert(made.snapshot, "cp " .. words((set.data_dir or "DATA_DIR") .. "/member/snap/db", file))
 	end
+	local steps = o.account and on_machine_as_account or on_machine
 	for i, founder in ipairs(o.founders) do
-		made.machines[i] = { name = founder.name, commands = on_machine(o, founder, made.token, file) }
+		made.machines[i] = { name = founder.name, commands = steps(o, founder, made.token, file) }
 	end
 	return made
 end

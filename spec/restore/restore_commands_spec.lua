@@ -15,7 +15,7 @@ local function commands(o)
 	local set = { data_dir = "/var/lib/etcd", extra = {}, scheme = "http", tls = { verify = true } }
 	for key, value in pairs(o.etcd or {}) do set[key] = value end
 	return restore.commands { lost = "255", best = not o.nobody and { client_url = "http://10.0.0.1:2379" } or nil,
-		founders = FOUNDERS, etcd = set, token = "t", version = o.version or "3.4.23" }
+		account = o.account, founders = FOUNDERS, etcd = set, token = "t", version = o.version or "3.4.23" }
 end
 
 describe("restore", function()
@@ -109,6 +109,35 @@ esac; done
 		end
 		s:remove()
 		assert.equal("old old, old none, none none, new none, new new, new new, new new", table.concat(seen, ", "))
+	end)
+
+	it("names the account instead of its IDs, and saves the snapshot outside its directories", function()
+		local r = commands { account = { name = "etcd", uid = 107, gid = 108, data_dir = "/var/lib/etcd/default",
+			data = { path = "/var/lib/etcd", owned = true } } }
+		assert.equal("/var/lib/etcd.ff.snapshot", r.file)
+		local text = table.concat(r.machines[1].commands, "\n")
+		assert.matches("setpriv --reuid=etcd --regid=$(id -g etcd) --init-groups) etcdutl ", text, 1, true)
+		assert.not_matches("10[78]", text)
+	end)
+
+	it("quotes the paths in the account's commands", function()
+		local s = scratch.new()
+		finally(function() s:remove() end)
+		local top = s:path "it's $HOME"
+		s:write("tools/setpriv", '#!/bin/sh\nshift 3; exec "$@"\n', "0755")
+		s:write("tools/etcdutl", [[#!/bin/sh -e
+for word; do case $word in
+--data-dir=*) mkdir "${word#*=}" "${word#*=}/member"; cp "$3" "${word#*=}/member/db";;
+--wal-dir=*) mkdir -p "${word#*=}"; touch "${word#*=}/0.wal";;
+esac; done
+]], "0755")
+		s:write("it's $HOME/a 'b'/member/snap/db", "keys")
+		local r = commands { nobody = true, account = { uid = proc.uid(), gid = 4001, data_dir = top .. "/a 'b'",
+			wal_dir = top .. " wal", data = { path = top, owned = false } } }
+		local script = r.snapshot[1] .. "\n" .. table.concat(r.machines[1].commands, "\n")
+		local ran = assert(proc.run { "sh", "-ec", script, timeout = 20, env = { PATH = s:path "tools" .. ":" .. os.getenv "PATH" } })
+		assert.equal(0, ran.status, ran.stderr)
+		assert.same({ "keys", { "0.wal" } }, { fs.read(top .. "/a 'b'/member/db"), fs.list(top .. " wal") })
 	end)
 
 	it("has a shell read every word as it was meant", function()

@@ -7,6 +7,7 @@ local check = require "util.check"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
+local etcd_account = require "restore.etcd_account"
 local etcdutl = require "restore.etcdutl"
 local exchange = require "restore.order.exchange"
 local facts = require "facts.clusters"
@@ -52,6 +53,7 @@ local function remedy(run, f, lost, ranking)
 	return restore.commands {
 		lost = lost.id, best = best, founders = list, etcd = run.policy.etcd, token = f.me.token or "etcd-cluster",
 		version = version, wal_dir = run.place.wal_dir, etcdutl = etcdutl.find(version),
+		account = etcd_account.find(run.policy.etcd.data_dir, run.place.wal_dir or run.policy.etcd.extra.ETCD_WAL_DIR),
 	}
 end
 
