@@ -11,6 +11,7 @@ local quote = require "util.template.quote"
 local tables = require "util.tables"
 local template = require "config.template"
 local version = require "etcd.version"
+local wal_files = require "etcd.storage.wal"
 
 local job_context = {}
 
@@ -120,6 +121,11 @@ local function pre_start_commands(drop_in)
 	return table.concat(commands, "\n")
 end
 
+local function needs_database(wal, snap)
+	local segments = wal_files.segments(fs.list(wal) or {})
+	return segments[1] and wal_files.needs_database(wal, segments, snap)
+end
+
 ---@param config Config
 ---@param path string  of the job
 ---@param specs table[]  all outputs
@@ -152,6 +158,9 @@ function job_context.inspect(config, path, specs)
 		own_peers = config.env.ETCD_CONFIG_FILE ~= nil or mentions(text, OWN_PEERS) or reads_output(text, config, specs),
 		copies = copies_data(text, data, wal),
 	}
+	local snap = data .. "/member/snap"
+	local arrives_alone = job.copies or volume_of(snap) ~= volume and volume_of(snap) ~= volume_of(data)
+	job.needs_database = not arrives_alone and needs_database(wal, snap)
 	job.link_volume = not job.plain_directory and volume_of(data:match "^.*/" or ".") or nil
 	job.awaits_link = job.link_volume and tests_contents and mounts_volume(text, job.link_volume)
 	job.mounts_unfenced = mounted_by_job and (job.wal_volume or tests_contents)

@@ -85,7 +85,7 @@ local function render(node, state, first_start)
 	local env = { ETCD_NAME = "a", ETCD_DATA_DIR = node.path, ETCD_INITIAL_CLUSTER = PEERS, ETCD_INITIAL_CLUSTER_STATE = state,
 		ETCD_INITIAL_ADVERTISE_PEER_URLS = "http://a:1" }
 	local config = { role = "member", member_id = tostring(node.id), env = env, pairs = {}, exec = { "env" }, claimed = first_start,
-		job = { own_peers = node.own_peers, plain_directory = true,
+		job = { own_peers = node.own_peers, plain_directory = true, needs_database = node.restored,
 			volume = mounts.holding(fs.read "/proc/self/mountinfo", node.dir) } }
 	for key, value in pairs(env) do table.insert(config.pairs, { key, value }) end
 	return (assert(template.render(TEMPLATES[node.name] or node.name, config)):gsub("/etc/etcd%-start%-guard", node.dir .. "/records"))
@@ -199,6 +199,24 @@ for name in pairs(START) do
 			mount(node, node.place.path)
 			START[name](render(node, "existing"))
 			assert.same({ "member" }, fs.list(node.place.path))
+		end)
+
+		it("fences a WAL that needs its database only while that is certainly lost", function()
+			local node = new_node(name, here.dir)
+			node.restored = true
+			local job = render(node, "existing")
+			mount(node, node.place.path)
+			here:write("volume/member/wal" .. SEGMENT, "entries")
+			math.randomseed(SEED)
+			local events = { { "rm -rf snap", false }, { "", false }, { ": >snap/db", false }, { "echo keys >snap/db", true },
+				{ "echo keys >snap/0000000000000009.snap.db", true }, { "ln -s unmounted snap/db", true },
+				{ "rmdir snap; ln -s snap snap", true } } -- like a denied access, a loop proves nothing
+			for step = 1, 3 * #events do
+				local event = events[step <= #events and step or math.random(#events)]
+				assert.equal(0, sh('cd "$UPSTART_CONFDIR/volume/member"; rm -rf snap; mkdir snap; ' .. event[1], {}).status)
+				assert.equal(event[2], start(node, job), ("seed %d, step %d: %s"):format(SEED, step, event[1]))
+				if math.random(2) == 1 then STOP[name](job) end
+			end
 		end)
 
 		it("keeps the fence of a replaced cluster", function()

@@ -130,6 +130,7 @@ local function conditions(config, form)
 		link_on_volume = job.link_volume and (job.copies or not job.own_peers and job.link_volume ~= job.volume),
 		link_beside_wal = job.link_volume and job.link_volume == job.volume and not (job.copies or job.own_peers),
 		awaits_link = job.awaits_link,
+		needs_database = job.needs_database,
 	}
 end
 

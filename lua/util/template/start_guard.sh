@@ -47,6 +47,7 @@ update_fence() {
 	remove_fence
 	if has_wal || has_own_claim; then
 		create_record "$record" # if upstart
+		database_is_lost && refuse_lost_database # if needs_database
 		return
 	elif has_first_start_claim && test "${ETCD_INITIAL_CLUSTER_STATE:-}" = existing; then # if reads_variables
 		return # if reads_variables
@@ -60,6 +61,13 @@ update_fence() {
 	else # if always_fences
 		make_etcd_exit_at_fence # if always_fences
 	fi
+}
+
+# etcd would serve only the keys that are in the WAL.
+refuse_lost_database() {
+	guard_log "$data/member/snap/db is missing or empty, and the WAL lacks some of its keys, so etcd will exit."
+	guard_log "Mount the volume, or run etcd-bootstrap diagnose with your policy for the next step."
+	make_etcd_exit_at_fence
 }
 
 # For a volume that /etc/fstab or a drop-in should have mounted by now. An empty disk could be mounted over the fence
@@ -123,6 +131,7 @@ guard_etcd() {
 
 # Without its data, etcd exits at once. The pause keeps that within the respawn limit, so that a late mount is found.
 stay_below_respawn_limit() {
+	database_is_lost && sleep 2 # if needs_database
 	has_wal && return
 	test "$(claimed member_id)" = "$member" && return
 	restart_if_job_was_rewritten
@@ -225,6 +234,13 @@ mount_hides_claim() (
 data_is_lost() {
 	mountpoint -q @volume || return # if awaits_volume
 	! test -e "$data/member/snap/db" # if spares_database
+}
+
+# Without `member`, the job may still mount the volume. etcd can take its database from a snapshot of the leader.
+database_is_lost() {
+	has_wal && test -d "$data/member" || return
+	! ls "$data"/member/snap/*.snap.db >/dev/null 2>&1 || return
+	LC_ALL=C stat -c %s "$data/member/snap/db" 2>&1 | grep -Eqx "0|.*: No such file or directory"
 }
 
 # systemd has read the record again by now. Upstart's script has yet to withhold the peers, unless it is overridden.
