@@ -95,9 +95,11 @@ local function advise(f, nodes, pending)
 			.. "restored nodes, then run `etcd-bootstrap diagnose` on %s for the recovery command. To give them up and %s")
 			:format(table.concat(nodes.incomplete, ", "), nodes.incomplete[1], text)
 	end
+	local too_few = not f.cluster and #nodes.old + #nodes.unknown < clusters.majority(#f.founding.list)
 	return text .. ". The old data must be set aside for that, and its writes after the backup are then lost. If you need "
-		.. 'them, keep the old cluster instead, and start its stopped members; see "An unfinished restore" in the restore '
-		.. "guide"
+		.. (too_few and "them, stop the restored nodes and recover the old cluster instead, as most nodes lack its data"
+			or "them, keep the old cluster instead, and start its stopped members")
+		.. '; see "An unfinished restore" in the restore guide'
 end
 
 -- The cluster ID depends on the listed nodes, so with others the same command would create another cluster.

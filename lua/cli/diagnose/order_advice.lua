@@ -75,7 +75,7 @@ function order_advice.of(run, f, seen)
 	local cancel = ("To return to the old cluster, run `%s` on %s"):format(command_line(run.policy, "restore", "--cancel"),
 		found.issued == order.id and "this node" or holder(f, found, order))
 	local would_be_recorded = found.issued == order.id or run.policy.backup or run.policy.marker
-	if not successor and would_be_recorded then
+	if not successor and (would_be_recorded or scope.is_withdrawn(found, f, order)) then
 		return ("The new cluster has never started. %s. To go on instead, repeat the `%s --cluster` there")
 			:format(cancel, order.command)
 	end

@@ -142,9 +142,13 @@ function scope.of(run, f)
 		pending = pending }
 end
 
--- An uncommitted order reaches this node only after its issuer has stopped etcd. If the old cluster runs there again,
--- the issuer has cancelled the order, but cannot say so while etcd has its peer port.
-local function is_withdrawn(found, f, order)
+---An uncommitted order reaches this node only after its issuer has stopped etcd. If the old cluster runs there again,
+---the issuer has cancelled the order, but cannot say so while etcd has its peer port.
+---@param found OrderScope
+---@param f Facts
+---@param order Order
+---@return boolean
+function scope.is_withdrawn(found, f, order)
 	local held = (found.known.order or {}).id == order.id and not (order.committed or order.complete)
 	return held and (clusters.probe_at(f, order.peer_url) or {}).cluster_id == etcd.decimal(order.cluster_id)
 end
@@ -164,7 +168,7 @@ function scope.stands(found, f, order)
 	local nodes = found.nodes
 	local gone = not tables.find(nodes, "name", order.node)
 		and liveness.dead({ name = order.node, peer_urls = { order.peer_url } }, f.inventory)
-	if gone or is_withdrawn(found, f, order) then
+	if gone or scope.is_withdrawn(found, f, order) then
 		nodes = { { name = order.node, peer_url = order.peer_url, voter = true, state = "dead" }, table.unpack(nodes) }
 	end
 	return orders.may_start(order, nodes)
