@@ -37,7 +37,6 @@ local unit = require "cli.diagnose.unit"
 ---@field unit fun(): Unit?  (waits)
 
 ---@class CheckView  What a module judges.
----@field policy Policy
 ---@field facts SurveyFacts
 ---@field problems Problem[]
 ---@field running boolean  the local etcd responds, or has its database open
@@ -85,17 +84,16 @@ end
 
 ---Returns the lines of the report, and the causes that the tests have found, from the bottom up.
 ---@param measured table<string, table|string>
----@param policy Policy
 ---@param d {facts: SurveyFacts, problems: Problem[], turn: Turn}
 ---@return Check[], FoundCause[]
-function checks.judge(measured, policy, d)
+function checks.judge(measured, d)
 	local list, causes, f = {}, {}, d.facts
 	local function adder(result)
 		return function(name, subject, detail)
 			table.insert(list, { name = name, subject = subject, result = result, detail = detail })
 		end
 	end
-	local view = { policy = policy, facts = f, problems = d.problems,
+	local view = { facts = f, problems = d.problems,
 		running = (f.me.running or f.data_dir.locked) and true or false, standby = d.turn.plan.action == "standby",
 		ok = adder "ok", fail = adder "failed", skip = adder "not tested",
 		tls_error = function(peer_url, port)

@@ -111,7 +111,7 @@ function diagnose.examine(run, turn, registered)
 		supervisor = d.supervisor, diagnosing = true, error = not recommended and tostring(raised) or nil,
 		detectors = { own_detector(run) } }
 	local causes
-	d.checks, causes = checks.judge(run.replay and {} or checks.measure(run, f), run.policy, d)
+	d.checks, causes = checks.judge(run.replay and {} or checks.measure(run, f), d)
 	d.advice, d.steps, d.nothing = steps.of(d, causes)
 	d.policy_note = policy_note(run.policy, d)
 	return d

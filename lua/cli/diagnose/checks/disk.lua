@@ -112,9 +112,9 @@ end
 local function judge_space(volume, view)
 	if not volume.bytes then return view.skip("disk-space", volume.path, "this user cannot examine it") end
 	local bytes = volume.bytes == math.maxinteger and "no size limit" or members.size(volume.bytes) .. " free"
-	local inodes = volume.inodes and volume.inodes ~= math.maxinteger and (", %d inodes free"):format(volume.inodes) or "";
-	(view.facts.host.full == volume.path and view.fail or view.ok)("disk-space", volume.path,
-		("%s%s on the volume at %s"):format(bytes, inodes, volume.mount))
+	local inodes = volume.inodes and volume.inodes ~= math.maxinteger and (", %d inodes free"):format(volume.inodes) or ""
+	local report = view.facts.host.full == volume.path and view.fail or view.ok
+	report("disk-space", volume.path, ("%s%s on the volume at %s"):format(bytes, inodes, volume.mount))
 end
 
 -- systemd skips a sandbox that it cannot set up, and other settings can make a path writable again. So a setting counts

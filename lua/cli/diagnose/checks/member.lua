@@ -60,8 +60,9 @@ end
 local function judge_lag(cluster, probe, view)
 	local status = cluster and tables.find(members.of(view.facts, cluster), "probe", probe) or {}
 	if not status.raft_lag then return view.skip("etcd-lag", nil, "local etcd reports no Raft index") end
-	local behind = status.raft_lag > 0 and probe.verdict == "no-quorum";
-	(behind and view.fail or view.ok)("etcd-lag", nil, ("%d %s behind"):format(status.raft_lag,
+	local behind = status.raft_lag > 0 and probe.verdict == "no-quorum"
+	local report = behind and view.fail or view.ok
+	report("etcd-lag", nil, ("%d %s behind"):format(status.raft_lag,
 		status.raft_lag == 1 and "entry" or "entries"))
 end
 

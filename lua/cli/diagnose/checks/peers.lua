@@ -137,7 +137,8 @@ local function classify(peer, f)
 	local refused = #tables.filter(peer.samples, function(one) return one.code == "refused" end)
 	local lost = tables.filter(peer.samples, function(one) return one.code and one.code ~= "refused" end)
 	if connected == 0 and refused == 0 and responds then
-		return "works", "etcd responds, but connecting takes more than " .. duration.measured(CONNECT_TIMEOUT)
+		return "works", peer.unresolved and "etcd responds, but its host name is slow to resolve"
+			or "etcd responds, but connecting takes more than " .. duration.measured(CONNECT_TIMEOUT)
 	elseif peer.unresolved then
 		return "unresolved", request.error or peer.unresolved
 	elseif connected == 0 and refused < MIN_LOST and lost[1] then
@@ -224,8 +225,8 @@ local function blame_links(by_kind, view)
 		detail = ("this node cannot connect to the peer port of %s"):format(names_of(unreachable)),
 		advice = ("make sure that %s %s up, and that TCP port %d is open between the nodes: check the routes "
 			.. "(`ip route`) and the firewall on %s, and the security group"):format(names_of(unreachable),
-			unreachable[2] and "are" or "is",
-			net.url(unreachable[1].url).port, suspect(unreachable, unreachable[2] and working or 0)) }
+			unreachable[2] and "are" or "is", net.url(unreachable[1].url).port,
+			suspect(unreachable, unreachable[2] and working or 0)) }
 end
 
 local function blame_clock(skewed, compared, view)
@@ -234,8 +235,6 @@ local function blame_clock(skewed, compared, view)
 		advice = ("set the clock on %s, and keep it synchronized (`timedatectl set-ntp true`)")
 			:format(suspect(skewed, compared - #skewed)) }
 end
-
-local FAILS = tables.set "lossy narrow refused silent unreachable unresolved"
 
 ---@param measured PeerMeasurement[]
 ---@param view CheckView
@@ -248,7 +247,8 @@ function peers.judge(measured, view)
 		local reported = kind == "unreachable"
 			and tables.any(view.problems, function(problem) return (problem.peers or {})[peer.url] end)
 		if by_kind[kind] and not peer.gone and not reported then table.insert(by_kind[kind], peer) end
-		(FAILS[kind] and view.fail or kind == "unknown" and view.skip or view.ok)("peer", peer.name, text)
+		local report = kind == "works" and view.ok or view.fail
+		report("peer", peer.name, text)
 		judge_tls(peer, view)
 		judge_clock(peer, view, skewed)
 		compared = compared + (clock_offset(peer) and 1 or 0)

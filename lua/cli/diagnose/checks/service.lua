@@ -136,8 +136,9 @@ local function judge_problems(view)
 		codes[i] = problem.cause
 		adopt(view, problem)
 	end
-	local fails = tables.any(status.problems, function(problem) return problem.severity ~= "notice" end);
-	(fails and view.fail or view.ok)("supervisor", nil, "it lists " .. (codes[1] and advice.names(codes) or "no problem"))
+	local fails = tables.any(status.problems, function(problem) return problem.severity ~= "notice" end)
+	local report = fails and view.fail or view.ok
+	report("supervisor", nil, "it lists " .. (codes[1] and advice.names(codes) or "no problem"))
 end
 
 ---@param measured ServiceMeasurement
