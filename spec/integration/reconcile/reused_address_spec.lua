@@ -125,7 +125,10 @@ describe("with etcd.data_dir = false", function()
 			w:converge(names)
 			world.invariant(assert.equal, id, w:members("a").by.a.id)
 			w:must_get("a", "key", "value")
-			assert.not_matches("stale", (select(2, output_of(w:beside("a", "diagnose")))))
+			world.wait(function() -- the supervisor lists it until its next pass
+				local text = select(2, output_of(w:beside("a", "diagnose")))
+				return not text:find "stale", text
+			end, 10, "the peer URL is no longer reported")
 		end)
 	end
 
@@ -248,7 +251,7 @@ describe("with etcd.data_dir = false", function()
 
 		w:kill "b"
 		world.await_match("no quorum", function() return select(2, output_of(w:beside("a", "status"))) end)
-		assert.matches("what to do: no quorum", (select(2, output_of(w:beside("a", "diagnose")))))
+		assert.matches("what to do: 1%. no quorum", (select(2, output_of(w:beside("a", "diagnose")))))
 		assert.matches("recover needs etcd.data_dir", (select(2, output_of(w:beside("a", "recover")))))
 	end)
 end)

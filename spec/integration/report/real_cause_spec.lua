@@ -116,7 +116,7 @@ describe("a command", function()
 			tls = ("{ ca = %q, cert = %q, key = %q, peer_ca = %q, peer_cert = %q, peer_key = %q }")
 				:format(other .. "/ca.crt", dir .. "/client.crt", dir .. "/client.key", other .. "/ca.crt", dir .. "/client.crt", dir .. "/client.key"),
 		} })
-		assert.matches("what to do:\n  cannot tell whether a cluster has quorum: [^\n]*certificate", text)
+		assert.matches("what to do:\n  1%. cannot tell whether a cluster has quorum: [^\n]*certificate", text)
 		assert.not_matches("etcd%-bootstrap recover", text)
 	end)
 
