@@ -3,6 +3,7 @@
 local file_stream = require "util.file_stream"
 local marker_format = require "etcd.marker_format"
 local mounts = require "etcd.storage.mounts"
+local paths = require "util.paths"
 local shell = require "util.shell"
 
 ---@class sdk.store
@@ -24,6 +25,18 @@ function store.absolute_path(value)
 	return nil, mounts.plain(value)
 end
 
+-- Returns the mount points that fstab has on the way to a path, without symbolic links. One that lies above the volume
+-- which holds the path does not matter.
+local function expected_mounts(path, mountinfo, fstab)
+	local real, list = paths.resolved(path), {}
+	local volume = mounts.holding(mountinfo, real) or ""
+	for _, dir in ipairs(mounts.expected(fstab, path, real)) do
+		dir = paths.resolved(dir)
+		if dir ~= "" and volume:sub(1, #dir + 1) ~= dir .. "/" then table.insert(list, dir) end
+	end
+	return list
+end
+
 ---Returns a message if `mount`, or a volume that fstab lists above `path`, is not mounted. Such a store looks empty.
 ---@param location {path: string, mount: string?}
 ---@param mountinfo string  the contents of /proc/self/mountinfo
@@ -33,7 +46,7 @@ function store.not_mounted(location, mountinfo, fstab)
 	if location.mount and not mounts.at(mountinfo)[location.mount] then
 		return ("%s is not mounted; mount the volume, or correct the option `mount` in the policy"):format(location.mount)
 	end
-	local dir = mounts.missing(mounts.expected(fstab, location.path), mountinfo)
+	local dir = mounts.missing(expected_mounts(location.path, mountinfo, fstab), mountinfo)
 	return dir and ("%s is in /etc/fstab but is not mounted; run `mount %s`"):format(dir, shell.path(dir))
 end
 

@@ -13,20 +13,25 @@ local task = require "task"
 
 local ABANDONED_AFTER = 86400 -- seconds until the partial file of a killed process is deleted
 
-local function not_mounted(path)
-	return store.not_mounted({ path = path }, fs.read "/proc/self/mountinfo" or "", fs.read "/etc/fstab" or "")
+local function not_mounted(path, fstab)
+	return store.not_mounted({ path = path }, fs.read "/proc/self/mountinfo" or "", fstab)
+end
+
+local function visible(names)
+	local kept = {}
+	for _, name in ipairs(names or {}) do
+		if not name:find "^%." then kept[#kept + 1] = name end
+	end
+	return kept
 end
 
 -- Returns the file names joined by "/", since a child process cannot return a table.
 local function scan(path)
 	local names, message, code = fs.list(path)
 	if not names and code ~= "missing" then return nil, message, code end
-	local visible = {}
-	for _, name in ipairs(names or {}) do
-		if not name:find "^%." then visible[#visible + 1] = name end
-	end
-	if visible[1] then return table.concat(visible, "/") end
-	message = not_mounted(path)
+	names = visible(names)
+	if names[1] then return table.concat(names, "/") end
+	message = not_mounted(path, fs.read "/etc/fstab" or "")
 	if message then return nil, message, "io" end
 	return ""
 end
@@ -39,9 +44,10 @@ local function list(path)
 	return names
 end
 
--- A backup in a bare mount point would be hidden by the next mount.
+-- A backup in a bare mount point would be hidden by the next mount. A volume with noauto may never be meant to come.
 local function prepare(path)
-	local missing = not (fs.list(path) or {})[1] and not_mounted(path)
+	local fstab = (fs.read "/etc/fstab" or ""):gsub("[^\n]+", function(line) return line:find "noauto" and "" or nil end)
+	local missing = not visible((fs.list(path)))[1] and not_mounted(path, fstab)
 	if missing then return nil, missing, "io" end
 	local ok, message, code = fs.mkdir(path, { mode = "0700", inherit = true })
 	if not ok then return nil, message, code == "conflict" and "io" or code end

@@ -78,6 +78,41 @@ describe("a directory for backups", function()
 		assert.is_nil(fs.stat(here:path "b"))
 	end)
 
+	describe("beside an entry in fstab", function()
+		local ROOT = "1 1 8:1 / / rw\n"
+
+		-- Returns the error of a backup. DIR stands for the scratch directory, in which `link` leads to `volume`.
+		local function put(path, fstab, mountinfo)
+			local dir = assert(fs.realpath(here.dir))
+			assert(fs.mkdir(dir .. "/volume"))
+			os.execute(("ln -sfn volume '%s/link'"):format(dir))
+			local files = { ["/etc/fstab"] = fstab:gsub("DIR", dir), ["/proc/self/mountinfo"] = (ROOT .. (mountinfo or "")):gsub("DIR", dir) }
+			local directory = fresh("stores.directory", { fs = setmetatable({ read = function(name) return files[name] end }, { __index = fs }) })
+			return (select(2, directory { path = dir .. path }.put("x.db", parts "a")))
+		end
+
+		it("takes a backup if the mount point is a link to the mounted volume", function()
+			assert.is_nil(put("/link/b", "s:/x DIR/link nfs rw\n", "2 1 0:9 / DIR/volume rw\n"))
+		end)
+
+		it("takes a backup if only a volume above its own is missing", function()
+			assert.is_nil(put("/volume/b", "/dev/b DIR ext4 nofail\ns:/x DIR/volume nfs rw\n", "2 1 0:9 / DIR/volume rw\n"))
+		end)
+
+		it("takes a backup below a volume with noauto", function()
+			assert.is_nil(put("/volume/b", "/dev/b DIR/volume ext4 noauto\n"))
+		end)
+
+		it("takes none in a bare mount point, whatever hidden files or links lead there", function()
+			here:write("volume/.keep", "")
+			assert.matches("volume is in /etc/fstab but is not mounted", put("/link", "s:/x DIR/volume nfs rw\n"))
+		end)
+
+		it("takes none if its directory is only bound onto itself, as by a unit's sandbox", function()
+			assert.matches("not mounted", put("/volume", "/dev/b DIR ext4 nofail\n", "2 1 8:1 DIR/volume DIR/volume rw\n"))
+		end)
+	end)
+
 	it("wants an absolute path", function()
 		for _, given in ipairs { {}, { path = "b" } } do
 			assert.error_matches(function() require "stores.directory"(given) end, "path: expected an absolute path")

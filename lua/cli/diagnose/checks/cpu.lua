@@ -46,7 +46,7 @@ end
 function cpu.judge(measured, view)
 	local window, ran, waited = measured.window, measured.ran, measured.waited
 	if not (window and ran and waited) then
-		return view.skip("cpu", nil, view.running and "etcd's process is not visible" or "etcd is not running")
+		return view.skip("cpu", nil, view.running and "etcd's process is not visible" or "no running etcd is visible")
 	end
 	local detail = ("in %s, etcd's threads ran for %s, and waited %s for a CPU"):format(duration.measured(window),
 		duration.measured(ran), duration.measured(waited))

@@ -26,7 +26,7 @@ local function try_login(input, probe)
 	local policy = input.run.policy
 	if not policy.etcd.user then return nil end
 	if input.run.memory.login.token then return {} end
-	if probe.verdict ~= "quorum" then return { error = "local etcd has no quorum" } end
+	if probe.verdict ~= "quorum" then return { error = "local etcd is not known to be healthy" } end
 	local session = login.new(policy.etcd, certificates.for_clients(policy.etcd.tls))
 	local _, message, code = task.within(input.timeout, login.renew, session, { probe.client_url }, probe.api)
 	return { error = message, code = code }
@@ -52,7 +52,7 @@ local function judge_leader(cluster, probe, view)
 		view.fail("etcd-leader", nil, name and ("%s is the leader, but local etcd is not healthy"):format(name)
 			or "local etcd is not healthy, and no leader is known")
 	else
-		view.skip("etcd-leader", nil, view.running and "local etcd cannot be queried" or "etcd is not running")
+		view.skip("etcd-leader", nil, view.running and "local etcd cannot be queried" or "no running etcd is visible")
 	end
 end
 
@@ -85,7 +85,7 @@ end
 
 local function judge_figures(metrics, view)
 	local fsync = metrics.fsync
-	local reason = view.running and "etcd's /metrics is unavailable, or lacks it" or "etcd is not running"
+	local reason = view.running and "etcd's /metrics is unavailable, or lacks it" or "no running etcd is visible"
 	if fsync then
 		view.ok("etcd-fsync", nil, ("%s on average since etcd started%s"):format(duration.measured(fsync.mean),
 			fsync.p99 < math.huge and (", 99 %% within %s"):format(duration.measured(fsync.p99)) or ""))

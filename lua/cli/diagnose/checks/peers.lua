@@ -212,7 +212,8 @@ local function blame_links(by_kind, view)
 		view.blame { stage = "environment", replaces = { "port-filtered", "probe-failed" },
 			detail = ("the network loses packets between this node and %s%s"):format(names_of(lossy),
 				working > 0 and ", but not to its other peers" or ""),
-			advice = ("repair the network link on %s: %s"):format(suspect(lossy, working), LOOK) }
+			advice = ("repair the network link on %s: %s. A limit on the rate of new connections looks the same")
+				:format(suspect(lossy, working), LOOK) }
 	end
 	if by_kind.narrow[1] then
 		view.blame { stage = "environment",

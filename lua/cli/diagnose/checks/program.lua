@@ -44,7 +44,10 @@ end
 -- Returns the path at which the service finds a program, and whether that is certain. Its PATH may differ from ours.
 local function locate(name, search, source, record)
 	local recorded = tables.find((record.running or {}).programs, "name", name) or {}
-	if name:find "^/" then return name, recorded.path ~= nil or source == "unit" end
+	if name:find "^/" then -- if the last program is visible here, this command sees the service's files
+		local last = ((record.running or {}).programs or {})[1] or {}
+		return name, recorded.path ~= nil or source == "unit" or type(last.path) == "string" and fs.stat(last.path) ~= nil
+	end
 	for directory in (search or ""):gmatch "[^:]+" do
 		if fs.stat(directory .. "/" .. name, { follow = true }) then return directory .. "/" .. name, true end
 	end
@@ -94,7 +97,8 @@ function program.measure(input)
 	local path, certain = locate(argv[1], env.PATH, source, record)
 	local stat, _, code = fs.stat(path, { follow = true })
 	local may_be_elsewhere = f.me.running or f.data_dir.locked or policy.etcd.image or (f.supervisor or {}).running or unit
-	if argv[1]:find "^[^/].*/" or path:find "%$" or unit and has_own_files(unit)
+	local own_search = source == "unit" and not env.PATH and not argv[1]:find "/"
+	if own_search or path:find "^[^/].*/" or path:find "%$" or unit and has_own_files(unit)
 		or not stat and (code == "denied" or may_be_elsewhere and not certain) then
 		return { path = path, untested = "the service may find it where this command does not" }
 	end
