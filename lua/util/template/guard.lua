@@ -131,6 +131,7 @@ local function conditions(config, form)
 		link_beside_wal = job.link_volume and job.link_volume == job.volume and not (job.copies or job.own_peers),
 		awaits_link = job.awaits_link,
 		needs_database = job.needs_database,
+		awaits_member = job.may_mount,
 	}
 end
 

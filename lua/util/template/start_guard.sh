@@ -236,9 +236,10 @@ data_is_lost() {
 	! test -e "$data/member/snap/db" # if spares_database
 }
 
-# Without `member`, the job may still mount the volume. etcd can take its database from a snapshot of the leader.
+# A job that mounts something may still bring `member`. etcd can take its database from a snapshot of the leader.
 database_is_lost() {
-	has_wal && test -d "$data/member" || return
+	has_wal || return
+	test -d "$data/member" || return # if awaits_member
 	! ls "$data"/member/snap/*.snap.db >/dev/null 2>&1 || return
 	LC_ALL=C stat -c %s "$data/member/snap/db" 2>&1 | grep -Eqx "0|.*: No such file or directory"
 }

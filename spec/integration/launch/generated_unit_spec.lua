@@ -262,6 +262,12 @@ describe("a generated unit", function()
 				assert.matches("is missing or empty.*member and proxy", node:log())
 			end
 			assert.equal("opened", restart_after(("cp -a %s/saved/* ."):format(node.dir)))
+			if setup.volume then -- the WAL outlives the data's disk
+				world.invariant(assert.equal, "down", restart_after(('mv "${0%%/snap}" %s/lost'):format(node.dir)))
+				node:power_off()
+				world.succeed("mv", node.dir .. "/lost", (snap:gsub("/snap$", "")))
+				assert.equal("opened", node:reboot())
+			end
 			w:must_get("a", "key", "value")
 			w:stop "a"
 		end)
