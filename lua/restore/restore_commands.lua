@@ -147,7 +147,8 @@ local function on_machine_as_account(o, founder, token, file)
 	local function add(command) table.insert(list, command) end
 	local function as_user(command) add(as_account(account, command)) end
 	local dir, wal = within(account, account.data_dir), account.wal_dir and within(account, account.wal_dir)
-	local suffix, wal_by_root = ".restoring-" .. etcd.hex(o.lost), wal and not account.wal
+	-- The account could not delete what root's commands have left under their name.
+	local suffix, wal_by_root = (".restoring-%s.d"):format(etcd.hex(o.lost)), wal and not account.wal
 	local work, wal_work = dir .. "/member" .. suffix, wal and wal .. suffix
 	local in_wal_parent = wal_by_root and add or as_user
 	local make_in_wal_parent = wal_by_root and function(path) add(provide(account, path)) end
@@ -164,11 +165,12 @@ local function on_machine_as_account(o, founder, token, file)
 	clean_up()
 	as_user("mkdir -p -m 700 " .. words(dir, work))
 	if wal then make_in_wal_parent(wal_work) end
-	add(("%s <%s"):format(as_account(account, "dd status=none bs=1M of=" .. word(work .. "/snapshot")), word(file)))
+	add(("test $(id -u) != 0 || chown -h %s %s"):format(owner(account), word(file))) -- etcdutl reopens its standard input
 	local function via_cwd(path) return (path:gsub("^%.", "/proc/self/cwd")) end -- etcdutl makes its paths absolute
-	as_user(command_line(restore.etcdutl(work .. "/snapshot", { data_dir = via_cwd(work .. "/data"),
+	local build = command_line(restore.etcdutl("/proc/self/fd/0", { data_dir = via_cwd(work .. "/data"),
 		wal_dir = wal and via_cwd(wal_work .. "/wal"), members = o.founders, name = founder.name, token = token },
-		{ checksum = o.best, program = o.etcdutl })))
+		{ checksum = o.best, program = o.etcdutl }))
+	add(("%s <%s"):format(as_account(account, build), word(file)))
 	if wal then in_wal_parent("sh -c " .. word(aside(wal))) end
 	as_user("sh -c " .. word(aside(dir .. "/member")))
 	as_user("mv -T " .. words(work .. "/data/member", dir .. "/member"))

@@ -11,6 +11,7 @@ local exit = require "reconcile.exit"
 local installer = require "etcd.storage.installer"
 local observe = require "reconcile.observe.observe"
 local operation_lock = require "operations.operation_lock"
+local generated_job = require "launch.generated_job"
 local repair = require "operations.repair"
 local runs = require "reconcile.runs"
 local states = require "etcd.storage.state"
@@ -123,7 +124,7 @@ end
 -- Nothing would clear the alarm later, and the member that it names can no longer run.
 local function finish_unsupervised(run, f)
 	local ok, message = repair.conclude(run, f, assert(repair.last(run.state)))
-	log.info "now start the service that runs etcd on this node, which then rejoins the cluster"
+	log.info(("now %s on this node, which then rejoins the cluster"):format(generated_job.advise_start(run)))
 	return ok and exit.OK or exit.failed(message)
 end
 

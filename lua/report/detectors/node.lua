@@ -193,7 +193,10 @@ local function of_command(s, f, add)
 	if blocker then add_blocked(s, status, blocker, add, "etcd-down") end
 	if s.host.unreadable then return end
 	local unit = not blocker and s.host.unit
-	if unit and (unit.exit or not is_held_up(s)) then add_failed_unit(s, unit, add) end
+	local damaged = s.turn and (f.data_dir.state == "damaged" or f.data_dir.incomplete) -- the plan says why etcd exits
+	if unit and (unit.exit and not (damaged and unit.exit.class == "crash") or not is_held_up(s)) then
+		add_failed_unit(s, unit, add)
+	end
 	if node.is_hung(f, s.supervisor) then
 		add_hung(s, f, add)
 	elseif s.turn then

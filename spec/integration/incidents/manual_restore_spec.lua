@@ -100,7 +100,7 @@ describe("the shell commands of diagnose", function()
 		local commands = { restore.snapshot[1], table.unpack(restore.machines[1].commands) }
 		sh(w, "cp -a home pristine; chmod 600 system/file")
 		for name, target in pairs { ["data." .. id .. ".snapshot"] = "/file", ["data/member/snap/db"] = "/file", data = "",
-			["data/member.restoring-" .. id] = "", ["wal.restoring-" .. id] = "" } do
+			["data/member.restoring-" .. id .. ".d"] = "", ["wal.restoring-" .. id .. ".d"] = "" } do
 			for planted = 1, #commands do
 				sh(w, "rm -rf home *.snapshot; cp -a pristine home")
 				for i, command in ipairs(commands) do
