@@ -161,7 +161,7 @@ function job_context.inspect(config, path, specs)
 	local snap = data .. "/member/snap"
 	local arrives_alone = job.copies or volume_of(snap) ~= volume and volume_of(snap) ~= volume_of(data)
 	job.needs_database = not arrives_alone and needs_database(wal, snap)
-	job.may_mount = mounts_anything(text) or maps_volume(text, volume_of(data) or data)
+	job.may_mount = job.needs_database and (mounts_anything(text) or maps_volume(text, volume_of(data) or data))
 	job.link_volume = not job.plain_directory and volume_of(data:match "^.*/" or ".") or nil
 	job.awaits_link = job.link_volume and tests_contents and mounts_volume(text, job.link_volume)
 	job.mounts_unfenced = mounted_by_job and (job.wal_volume or tests_contents)
