@@ -178,7 +178,7 @@ function permissions.explain(policy, errors)
 	end
 	table.sort(denials)
 	local joined, backups = table.concat(denials, "\n"), permissions.backup_directory(policy)
-	local stored = backups and joined:find(backups, 1, true) and last.stored
+	local stored = backups and joined:find(backups, 1, true) and last.stored ---@type table?
 	for _, text in ipairs(backups and denials or {}) do
 		local new = not last.errors:find(text, 1, true)
 		if new and text:find(backups, 1, true) then stored = store_denial(policy, backups, proc.uid()) end
