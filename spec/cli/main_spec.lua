@@ -150,7 +150,7 @@ describe("the command line", function()
 			assert.is_nil(r.stderr:find("another user", 1, true))
 		end
 		assert.matches("cannot create directory /not%-mine: [^;]*; if /not%-mine belongs on a volume that is not mounted, mount "
-			.. "that first.*Otherwise, create the state directory for this user, or set the policy key `state_dir`",
+			.. "that first.*otherwise create the state directory for this user, or set the policy key `state_dir`",
 			founds(here:path "other", mine, ", state_dir = '/not-mine'").stderr)
 	end)
 

@@ -80,11 +80,11 @@ describe("the inspection of the permissions", function()
 		for _, path in ipairs { "/v/data", "/v/wal", "/v/state" } do
 			local mount_first = ("^if %s belongs on a volume that is not mounted, mount that first"):format(path)
 			files[path] = nil
-			assert.matches(mount_first .. ".*Otherwise, create " .. path .. " for user etcd", advice())
+			assert.matches(mount_first .. ".*otherwise create " .. path .. " for user etcd", advice())
 			files[path] = entry(0, "755")
 			assert.matches("^run `chown", advice())
 			files[path].names = {}
-			assert.matches(mount_first .. ".*Otherwise, run `chown", advice())
+			assert.matches(mount_first .. ".*otherwise run `chown", advice())
 			files[path] = entry(7, "700")
 		end
 	end)

@@ -17,7 +17,7 @@ end
 ---@return string
 function mounts.advise_first(dir, step)
 	return ("if %s belongs on a volume that is not mounted, mount that first, because nodes that start without their "
-		.. "volumes can bootstrap an empty cluster. Otherwise, %s"):format(dir, step)
+		.. "volumes can bootstrap an empty cluster; otherwise %s"):format(dir, step)
 end
 
 local function unescape(word)
