@@ -518,8 +518,9 @@ function Permit:take(action) end
 ---@field own_peers boolean?   etcd may get its peers from elsewhere than the guard's variables
 ---@field mounts_unfenced boolean?  the job mounts the volume in a way that a fence would defeat
 ---@field copies boolean?      the job may copy, move or link the data into place
----@field may_mount boolean?   with `needs_database`: the job mounts something, which may be the data
 ---@field needs_database boolean?  the WAL lacks keys of the database, which the job sees whenever it sees the rest
+---@field data_volume string?  with `needs_database`: the mount point of the data directory, if the WAL is elsewhere
+---@field awaits_data_volume boolean?  the job may mount that volume in a way that a fence would defeat
 ---@field fences_again boolean?  the guard must run once more, after the drop-ins' ExecStartPre=
 
 ---@class Want                 what a registrar is to make known

@@ -124,7 +124,8 @@ return {
 			"lua/cli/", "docs/guides/", "docs/runbooks/", "examples/custom-templates/", "lua/templates/", "lua/util/template/",
 			"lua/launch/" },
 		specs = { "integration/launch/guard_table", "integration/examples/runbooks", "integration/examples/migration", "integration/supervisor/systemd",
-			"integration/examples/safety", "integration/examples/templates", "integration/launch/generated_unit" },
+			"integration/examples/safety", "integration/examples/templates", "integration/launch/generated_unit",
+			"integration/launch/lost_database" },
 	},
 	{
 		name = "lifecycle",

@@ -107,6 +107,7 @@ end
 local function conditions(config, form)
 	local job = config.job or {}
 	local awaits_volume, spares_database = job.volume and not job.in_fstab, not (job.own_peers or job.wal_volume)
+	local fences_again = form == "unit" and job.fences_again
 	local always = job.own_peers and not job.mounts_unfenced or not (awaits_volume or spares_database)
 	return {
 		[form] = true,
@@ -119,7 +120,7 @@ local function conditions(config, form)
 		requires_volume = job.requires_volume,
 		requires_link = job.requires_link,
 		fence_suffices = config.claimed and job.in_fstab and not job.requires_link,
-		fences_again = form == "unit" and job.fences_again,
+		fences_again = fences_again,
 		always_fences = always,
 		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),
 		checks_peers = not always and not job.mounts_unfenced,
@@ -131,7 +132,8 @@ local function conditions(config, form)
 		link_beside_wal = job.link_volume and job.link_volume == job.volume and not (job.copies or job.own_peers),
 		awaits_link = job.awaits_link,
 		needs_database = job.needs_database,
-		awaits_member = job.may_mount,
+		awaits_data_volume = job.awaits_data_volume,
+		awaits_drop_ins = fences_again and job.data_volume and not job.awaits_data_volume,
 	}
 end
 
@@ -186,7 +188,8 @@ function guard.render(config, render)
 	-- A later bootstrap can have the same member ID, but not the same claim.
 	local record = ("%s/%s%s"):format(RECORDS, member, config.claimed and "-" .. math.floor(config.claimed) or "")
 	local values = { data = data, wal = wal, resolved = job.resolved_wal or wal, volume = job.volume or "/",
-		holder = job.link_volume, member = member, record = record, records = RECORDS, self = without_peers(config.env) }
+		holder = job.link_volume, data_volume = job.data_volume, member = member, record = record, records = RECORDS,
+		self = without_peers(config.env) }
 	for key, value in pairs(values) do
 		local quoted, message, code = quote.sh(value)
 		if not quoted then return nil, "the start guard: " .. message, code end

@@ -35,7 +35,7 @@ function shell_program.extract(source, functions, conditions, values)
 	for name in functions:gmatch "[%l_]+" do use(name) end
 	for _, definition in ipairs(all) do
 		for _, line in ipairs(unused[definition.name] and {} or definition) do
-			table.insert(lines, (line:gsub("@(%l+)", values)))
+			table.insert(lines, (line:gsub("@([%l_]+)", values)))
 		end
 	end
 	return lines

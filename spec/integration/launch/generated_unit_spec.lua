@@ -235,44 +235,6 @@ describe("a generated unit", function()
 		w:stop "a"
 	end)
 
-	for name, setup in pairs { ["a unit"] = {}, ["an upstart job"] = { upstart = true }, ["a WAL volume"] = { volume = "wal" },
-		["a drop-in that mounts"] = { mounts = true, early = true, drop_in = "ExecStartPre=$NODE/attach-if-empty true" } } do
-		world.it("starts without its database only until a recovery, with " .. name, function(w)
-			local node = only_node(w, setup)
-			local snap = (setup.volume and w.machines.a.data or node.volume) .. "/member/snap"
-			local function restart_after(script)
-				node:power_off()
-				world.succeed("sh", "-ec", 'cd "$0"; ' .. script, snap)
-				return node:reboot()
-			end
-			assert.equal("created", node:reboot())
-			w:must_put("a", "key", "value")
-			node:command(0, "run", "--no-exec")
-			node:load()
-			assert.equal("opened", restart_after "rm ./*")
-			w:must_get("a", "key", "value")
-
-			node:power_off()
-			node:command(0, "recover", "--yes")
-			node:command(0, "run", "--no-exec")
-			node:load()
-			world.succeed("cp", "-a", snap, node.dir .. "/saved")
-			for _, script in ipairs { "rm ./*", "touch db" } do
-				world.invariant(assert.equal, "down", restart_after(script))
-				assert.matches("is missing or empty.*member and proxy", node:log())
-			end
-			assert.equal("opened", restart_after(("cp -a %s/saved/* ."):format(node.dir)))
-			if setup.volume then -- the WAL outlives the data's disk
-				world.invariant(assert.equal, "down", restart_after(('mv "${0%%/snap}" %s/lost'):format(node.dir)))
-				node:power_off()
-				world.succeed("mv", node.dir .. "/lost", (snap:gsub("/snap$", "")))
-				assert.equal("opened", node:reboot())
-			end
-			w:must_get("a", "key", "value")
-			w:stop "a"
-		end)
-	end
-
 	world.it("does not start a replaced cluster's data once `run` has refused, even without a reload", function(w)
 		local node = third_node(w, SETUPS["a container"])
 		join(node)

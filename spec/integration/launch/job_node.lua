@@ -13,6 +13,7 @@ local job_node = {}
 ---In each text, $NODE is the node's directory, which has the SCRIPTS, and $ETCD is etcd's path.
 ---@class JobSetup
 ---@field volume "data"|"above"|"wal"|nil  where the volume is mounted; by default at the data directory
+---@field separate_wal boolean?  the WAL is not on the data's volume
 ---@field mounts boolean?  the job mounts the volume, which is otherwise mounted at boot
 ---@field fstab boolean?  /etc/fstab lists the volume
 ---@field mount_unit boolean?  systemd has made a unit of that entry, whose mount point is then $NODE/point
@@ -150,6 +151,7 @@ function job_node.new(w, name, setup)
 		machine.wal = point .. "/wal"
 	else
 		machine.data = setup.volume == "above" and point .. "/lib/etcd" or point
+		machine.wal = setup.separate_wal and dir .. "/wal" or machine.wal
 	end
 	for _, path in ipairs { point, node.volume, dir .. "/bin", dir .. "/units/etcd.service.d" } do
 		assert(fs.mkdir(path, { mode = "0700" }))
