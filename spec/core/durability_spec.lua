@@ -45,7 +45,8 @@ local function trace(call, ...)
 		fs.realpath(scripts.binary), here.dir, "-e", TRACED, timeout = 60,
 		env = { ASAN_OPTIONS = "detect_leaks=0" }, -- LeakSanitizer does not work under ptrace
 		... })
-	for line in assert(fs.read(here:path "trace"), result.stderr):gmatch "[^\n]+" do
+	result.trace = assert(fs.read(here:path "trace"), result.stderr)
+	for line in result.trace:gmatch "[^\n]+" do
 		calls[#calls + 1] = describe_call(line, fs.realpath(here.dir))
 	end
 	return result, table.concat(calls, ", ")
@@ -86,4 +87,16 @@ describe("fsync", function()
 		local _, calls = trace('not fs.write("a/old", "x")', failing(1, "EIO"))
 		assert.equal("write a/TEMPORARY, fsync a/TEMPORARY, unlink", calls)
 	end)
+end)
+
+describe("fs.test_write", function()
+	for errno, lacking in pairs { EOPNOTSUPP = "file system", EISDIR = "kernel" } do
+		it(("makes no test if the %s lacks O_TMPFILE"):format(lacking), function()
+			local before, name = trace('fs.test_write "a"', "-e", "trace=/^open").trace:match "^(.*\n(%w+)%()[^\n]*O_TMPFILE"
+			local nth = select(2, ("\n" .. before):gsub("\n" .. name .. "%(", ""))
+			local result = trace('fs.test_write "a" == false', "-e", "trace=" .. name,
+				"-e", ("inject=%s:error=%s:when=%d"):format(name, errno, nth))
+			assert.equal(0, result.status, result.stderr)
+		end)
+	end
 end)

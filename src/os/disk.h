@@ -66,7 +66,7 @@ bool disk_rename(const char *from, const char *to, struct trouble *t);
 bool disk_sync(const char *path, struct trouble *t);
 
 /* Write and flush one block of an unnamed file in a directory, so that nothing can be left behind.
- * Fails with EOPNOTSUPP if the file system has no such files. */
+ * Fails with EOPNOTSUPP if the file system has no such files, or EISDIR before Linux 3.11. */
 bool disk_test_write(const char *path, struct trouble *t);
 
 /* Remove an empty directory; missing is fine. */

@@ -445,7 +445,7 @@ static int fs_test_write(lua_State *L)
 	struct trouble t = { 0 };
 
 	no_effect(L, "fs.test_write");
-	if (disk_test_write(path, &t) || t.error != EOPNOTSUPP)
+	if (disk_test_write(path, &t) || (t.error != EOPNOTSUPP && t.error != EISDIR))
 		return fs_finish(L, "write to", path, &t);
 	lua_pushboolean(L, false);
 	return 1;
