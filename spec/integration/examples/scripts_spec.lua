@@ -77,10 +77,12 @@ describe("the eviction guide's limit", function()
 		local recording = w.root .. "/recording"
 		local first = w:beside("a", "evict", { "--record", recording, policy = after(0, with_login) })
 		first:says "the next eviction is allowed at"
+		assert.equal(1, select(2, first:log():gsub("removed member", "")), first:log())
+		-- Once this one has recorded its approval, either of the two may remove that member.
 		local second = w:beside("b", "evict", { policy = after(70, with_login) })
 		assert.equal(0, second:exit(), second:log())
 		assert.equal(0, first:exit(), first:log())
-		for _, run in ipairs { first, second } do assert.equal(1, select(2, run:log():gsub("removed member", "")), run:log()) end
+		assert.equal(2, select(2, (first:log() .. second:log()):gsub("removed member", "")), first:log() .. second:log())
 
 		local recorded = assert(proc.run { "find", recording, "-type", "f", "-exec", "cat", "{}", "+", timeout = 60 }).stdout
 		assert.matches("/v3/auth/authenticate", recorded, 1, true)
