@@ -226,6 +226,7 @@ describe("the test of the program", function()
 		{ "does not run what another user can replace", "executable", { exec = { "ROOT/etcd" }, writer = { uid = 7 } } },
 		{ "does not run what only a record names", "executable", { exec = next, record = { "ROOT/etcd" } } },
 		{ "fails for the unit's missing program", "failed", { unit = { "ROOT/missing/etcd" } } },
+		{ "looks behind the start guard's shell", "failed", { unit = { "/bin/sh", "-c", "...", "update_fence_and_exec", "ROOT/missing/etcd" } } },
 		{ "cannot tell with the unit's own PATH", "not tested", { unit = { "/usr/bin/env", "sh" } } },
 		{ "cannot tell with a relative PATH", "not tested", { exec = { "env", "PATH=bin", "etcd" } } },
 		{ "cannot tell with a variable", "not tested", { unit = { "/usr/bin/env", "${BIN}" } } },

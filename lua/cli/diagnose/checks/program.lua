@@ -33,10 +33,20 @@ local function without_env(argv)
 	return { table.unpack(argv, first) }, env
 end
 
+-- A generated unit may start its command through the start guard's shell.
+local function without_guard(argv)
+	for i, word in ipairs(argv) do
+		if word == "update_fence_and_exec" and argv[i + 1] then return { table.unpack(argv, i + 1) } end
+	end
+	return argv
+end
+
 -- Returns the command line, and who names it. A unit that starts etcd itself ignores the policy's `exec`. A function
 -- there would need this node's configuration, so its last result stands in.
 local function command(policy, unit, record)
-	if unit and unit.argv[1] and not table.concat(unit.argv, " "):find "etcd%-bootstrap" then return unit.argv, "unit" end
+	if unit and unit.argv[1] and not table.concat(unit.argv, " "):find "etcd%-bootstrap" then
+		return without_guard(unit.argv), "unit"
+	end
 	if type(policy.exec) == "table" and not policy.last_good then return policy.exec, "policy" end
 	return record.running and record.running.argv, "record"
 end
