@@ -20,7 +20,9 @@ local MAX_SCRIPT = 64 << 10 -- bytes
 local OWN_PEERS = { "%-config%-file", "ETCD_CONFIG_FILE", "%-%-env%-file", "%-initial%-cluster[= ]",
 	"ETCD_INITIAL_CLUSTER=" }
 local TESTS_CONTENTS = { "%f[%w]ls%s", "%f[%w]find%s", "%f[%w]rmdir%s", "/%*", "[[t!]%s+%-[de]%s" }
-local MAY_LACK_SHELL = { "NoExecPaths=", "RootDirectory=", "RootImage=" }
+local MAY_LACK_SHELL = { "NoExecPaths=", "RootDirectory=", "RootImage=", "TemporaryFileSystem=",
+	"InaccessiblePaths=[^\n]*/bin" }
+local OWN_COMMAND = { "\n%s*ExecStart%s*=", "ExecSearchPath=" } -- a shell would find another program
 
 local function mentions(text, patterns)
 	return tables.any(patterns, function(pattern) return text:find(pattern) end)
@@ -137,8 +139,7 @@ function job_context.inspect(config, path, specs)
 	local argv, data = config.exec or { "etcd" }, mounts.plain(config.env.ETCD_DATA_DIR)
 	local wal = config.wal_dir or config.env.ETCD_WAL_DIR or data .. "/member/wal"
 	local function expanded(text) return with_named_files(text, 2, { [path] = true }) end
-	local wrapper, has_wrapper = read_script(version.path(argv[1]))
-	local command = expanded(table.concat(argv, " ") .. "\n" .. wrapper)
+	local command = expanded(table.concat(argv, " ") .. "\n" .. read_script(version.path(argv[1])))
 	local drop_in = expanded(added)
 	local text, volume = command .. "\n" .. drop_in, volume_of(wal)
 	local mounted_by_job, pre_start = volume and mounts_volume(text, volume), added:find "\n%s*ExecStartPre%s*="
@@ -163,8 +164,8 @@ function job_context.inspect(config, path, specs)
 	local arrives_alone = job.copies or volume_of(snap) ~= volume and volume_of(snap) ~= volume_of(data)
 	job.needs_database = not arrives_alone and needs_database(wal, snap)
 	job.data_volume = job.needs_database and volume_of(data) ~= volume and volume_of(data) or nil
-	job.awaits_data_volume = job.data_volume and (tests_contents and mounts_volume(text, job.data_volume)
-		or has_wrapper and not mounted_at_boot(job.data_volume))
+	local mounts_data = job.data_volume and mounts_volume(text, job.data_volume)
+	job.data_in_fstab = job.data_volume and not mounts_data and mounted_at_boot(job.data_volume)
 	job.link_volume = not job.plain_directory and volume_of(data:match "^.*/" or ".") or nil
 	job.awaits_link = job.link_volume and tests_contents and mounts_volume(text, job.link_volume)
 	job.mounts_unfenced = mounted_by_job and (job.wal_volume or tests_contents)
@@ -172,9 +173,9 @@ function job_context.inspect(config, path, specs)
 		or job.mounts_unfenced and only_drop_in_mounts(volume))
 	job.requires_link = job.awaits_link and only_drop_in_mounts(job.link_volume)
 	-- A drop-in that is installed later may mount the volume too. The guard must not hold that back.
-	local holds_back = job.requires_volume and job.own_peers or config.claimed and job.wal_volume or job.data_volume
-	job.fences_again = has_shell and not added:find "\n%s*ExecStart%s*="
-		and (pre_start and (mounted_by_job or job.requires_link or job.own_peers) or holds_back)
+	local holds_back = job.requires_volume and job.own_peers or config.claimed and job.wal_volume
+	job.fences_again = has_shell and not mentions(added, OWN_COMMAND)
+		and (pre_start and (mounted_by_job or mounts_data or job.requires_link or job.own_peers) or holds_back)
 	return job
 end
 

@@ -107,7 +107,7 @@ end
 local function conditions(config, form)
 	local job = config.job or {}
 	local awaits_volume, spares_database = job.volume and not job.in_fstab, not (job.own_peers or job.wal_volume)
-	local fences_again = form == "unit" and job.fences_again
+	local expects_data_volume = job.data_in_fstab and form ~= "script" -- a script's next command may mount it
 	local always = job.own_peers and not job.mounts_unfenced or not (awaits_volume or spares_database)
 	return {
 		[form] = true,
@@ -120,7 +120,7 @@ local function conditions(config, form)
 		requires_volume = job.requires_volume,
 		requires_link = job.requires_link,
 		fence_suffices = config.claimed and job.in_fstab and not job.requires_link,
-		fences_again = fences_again,
+		fences_again = form == "unit" and job.fences_again,
 		always_fences = always,
 		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),
 		checks_peers = not always and not job.mounts_unfenced,
@@ -132,8 +132,8 @@ local function conditions(config, form)
 		link_beside_wal = job.link_volume and job.link_volume == job.volume and not (job.copies or job.own_peers),
 		awaits_link = job.awaits_link,
 		needs_database = job.needs_database,
-		awaits_data_volume = job.awaits_data_volume,
-		awaits_drop_ins = fences_again and job.data_volume and not job.awaits_data_volume,
+		expects_data_volume = expects_data_volume,
+		awaits_data_volume = job.data_volume and not expects_data_volume,
 	}
 end
 

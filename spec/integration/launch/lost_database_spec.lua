@@ -14,19 +14,23 @@ local ATTACH, IF_EMPTY = "ExecStartPre=$NODE/attach true", "ExecStartPre=$NODE/a
 local ROWS = {
 	{ "a WAL volume", "ok ok ok", volume = "wal" },
 	{ "a drop-in that mounts the WAL volume", "ok - ok", volume = "wal", mounts = true, early = true, drop_in = ATTACH },
-	{ "a data volume", "ok ok ok" },
-	{ "a data volume, and upstart", "ok ok ok", upstart = true },
+	{ "a data volume in /etc/fstab", "ok ok ok", fstab = true },
+	{ "a data volume in /etc/fstab, and upstart", "ok ok ok", fstab = true, upstart = true },
 	{ "a data volume in /etc/fstab, and a wrapper", "ok ok ok", fstab = true, exec = "$NODE/opaque $ETCD" },
-	{ "a data volume, and a drop-in that mounts something else", "ok ok ok", early = true,
+	{ "a data volume in /etc/fstab, and a drop-in that mounts something else", "ok ok ok", fstab = true, early = true,
 		drop_in = "ExecStartPre=mount --bind $NODE/bin $NODE/bin" },
+	{ "a data volume in /etc/fstab, and a later drop-in that replaces the command", "ok ok ok", fstab = true,
+		drop_in = "ExecStart=\nExecStart=$ETCD --logger=zap" },
+	{ "a data volume in /etc/fstab, and a later drop-in that hides the shell", "ok ok ok", fstab = true,
+		drop_in = "InaccessiblePaths=/bin/sh" },
 	{ "a drop-in that mounts the data volume", "ok - ok", mounts = true, early = true, drop_in = ATTACH },
 	{ "a drop-in that mounts onto an empty directory", "ok - ok", mounts = true, early = true, drop_in = IF_EMPTY },
-	{ "a later drop-in that mounts onto an empty directory", "ok - ok", mounts = true, drop_in = IF_EMPTY },
 	-- The volume arrives after the guard has run.
+	{ "a later drop-in that mounts onto an empty directory", "ok - partial", mounts = true, drop_in = IF_EMPTY },
 	{ "a wrapper that mounts onto an empty directory", "ok - partial", mounts = true, exec = "$NODE/attach-if-empty $ETCD" },
 	{ "a wrapper with a hidden mount onto an empty directory", "ok - partial", mounts = true, exec = "$NODE/opaque-attach $ETCD" },
-	-- This late mount looks like the reboot in the row above, in which intact data must start.
-	{ "a data volume, and a wrapper", "ok partial ok", exec = "$NODE/opaque $ETCD" },
+	-- This late mount looks like the reboots in the rows above, in which intact data must start.
+	{ "a data volume that is not in /etc/fstab", "ok partial ok" },
 }
 
 -- Returns the node of a one-member cluster that has a key. A wrapper may need the mount for its first start.
@@ -85,7 +89,7 @@ describe("a generated job", function()
 			recover(node)
 			for _, script in ipairs { 'mkdir "$1/saved"; mv ./* "$1/saved"', "touch db" } do
 				world.invariant(assert.equal, "down", restart_after(script))
-				assert.matches("is missing or empty.*member and proxy", node:log())
+				assert.matches("is missing, empty.*member and proxy", node:log())
 			end
 			assert.equal("opened", restart_after 'mv "$1"/saved/* .')
 			w:must_get("a", "key", "value")
@@ -110,4 +114,16 @@ describe("a generated job", function()
 			w:stop "a"
 		end)
 	end
+
+	world.it("starts a database under the mount point only if /etc/fstab no longer has the volume", function(w)
+		local node = started_node(w, { separate_wal = true, fstab = true })
+		recover(node)
+		sh(node, 'cp -a member "$2"')
+		world.invariant(assert.equal, "down", node:start())
+		node:power_off()
+		node:save("etc/fstab", "")
+		assert.equal("opened", node:start())
+		w:must_get("a", "key", "value")
+		w:stop "a"
+	end)
 end)
