@@ -77,7 +77,7 @@ describe("keep.defrag", function()
 			local stuck = world.wait(function()
 				maintained.fill(w) -- again, if defragmentation alone made room
 				for _, name in ipairs(maintained.NAMES) do
-					if assert(kept.get(w, name, "/")).body:find "etcdctl compact REVISION" then return name end
+					if assert(kept.get(w, name, "/")).body:find "cannot clear NOSPACE.-etcdctl compact REVISION" then return name end
 				end
 			end, 60, "a status page asks for a compaction", 0.5)
 			await_passes(w, stuck, 4)
