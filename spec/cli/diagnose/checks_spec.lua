@@ -8,6 +8,7 @@ local sandbox = require "cli.diagnose.sandbox"
 local scratch = require "spec.support.scratch"
 local steps = require "cli.diagnose.steps"
 local tables = require "util.tables"
+local task = require "core.task"
 
 local STALLED = { seconds = false, code = "timeout", error = "a synced write of 4 KiB did not finish within 2.5 s" }
 local MISSING = { path = "/usr/bin/etcd", error = "the program /usr/bin/etcd was not found; install it" }
@@ -194,6 +195,26 @@ describe("a unit's sandbox", function()
 			assert.equal(case[4], (sandbox.blocks({ name = "u", properties = case[3] }, case[1], case[2], case.alias) or {}).setting)
 		end)
 	end
+end)
+
+describe("the test of a peer", function()
+	it("does not count connections as paced if a busy node has sent them together", function()
+		local began, sent = task.now(), {}
+		local function handshake()
+			while task.now() < began + 0.6 do end -- this process does not get to run
+			table.insert(sent, task.now())
+			if sent[2] and sent[#sent] - sent[#sent - 1] < 0.02 then return nil, "a rate limit has dropped it", "timeout" end
+			return 0.001
+		end
+		local peers = fresh("cli.diagnose.checks.peers", {
+			["core.net"] = setmetatable({ handshake = handshake }, { __index = require "core.net" }),
+			["cli.diagnose.connection"] = { try = function() return { seconds = 0 } end },
+		})
+		local samples = peers.measure { run = { policy = { etcd = { tls = {} } } }, timeout = 20, left = function() return 20 end,
+			facts = { me = { peer_urls = {} }, data_dir = {}, clusters = {}, probes = { b = { peer_url = "http://127.0.0.2:2380" } } } }[1].samples
+		assert.equal(34, #samples)
+		assert.same({}, tables.filter(samples, function(one) return one.paced and one.code end))
+	end)
 end)
 
 describe("the test of the program", function()

@@ -24,9 +24,11 @@ local peers = { name = "peer" }
 
 local MAX_PEERS = 9
 local QUICK = { count = 20, spacing = 0.005 } -- seconds
-local PACED = { count = 14, spacing = 0.105, after = 0.25 } -- a burst may itself exceed a rate limit or a short queue
+-- A burst may itself exceed a rate limit or a short queue.
+local PACED = { count = 14, spacing = 0.105, after = 0.25, gap = 0.08 }
 local MIN_LOST = 3 -- so that the occasional loss on a working link is only a measurement
-local CONNECT_TIMEOUT = 0.9 -- seconds; Linux repeats a lost SYN after 1 s, which would hide the loss
+local SYN_REPEATED = 1 -- seconds, after which Linux repeats a lost SYN
+local CONNECT_TIMEOUT = 0.9 * SYN_REPEATED -- a repetition would hide the loss
 local LARGE = "//" .. ("x"):rep(2000) -- etcd redirects this path, and so sends it back
 local MAX_OFFSET = 1 -- seconds, at which etcd warns too
 
@@ -62,14 +64,20 @@ local function sample(address, port)
 	return { address = address, seconds = seconds, error = message, code = code }
 end
 
-local function take_series(samples, address, port, series, left)
+-- On a busy node, timers fire together, and the kernel may repeat a SYN before its attempt is given up. So a sample is
+-- paced only if the clock shows that no other SYN went just before it.
+local function take_series(link, series, left)
 	local delays = {}
 	for i = 1, series.count do delays[i] = (i - 1) * series.spacing end
 	return assert(task.map(delays, function(delay)
 		if delay > 0 and delay + CONNECT_TIMEOUT > left() then return true end
 		task.sleep(delay)
-		local one = sample(address, port)
-		one.paced, samples[#samples + 1] = series == PACED, one
+		local began = task.now()
+		local paced = series == PACED and began - link.last_syn > PACED.gap
+		link.last_syn = began
+		local one = sample(link.address, link.port)
+		if task.now() - began >= SYN_REPEATED then link.last_syn = task.now() end
+		one.paced, link.samples[#link.samples + 1] = paced, one
 		return true
 	end))
 end
@@ -83,12 +91,13 @@ local function take_samples(peer, left)
 	if not addresses then return true end
 	local tried = addresses[2] and task.map(addresses, function(address) return sample(address, url.port) end) or {}
 	local address = (tables.filter(tried, function(one) return one.seconds end)[1] or {}).address or addresses[1]
-	local quick = task.spawn(take_series, peer.samples, address, url.port, QUICK, left)
+	local link = { address = address, port = url.port, samples = peer.samples, last_syn = 0 }
+	local quick = task.spawn(take_series, link, QUICK, left)
 	local function all_answered()
 		return #tables.filter(peer.samples, function(one) return one.code ~= "timeout" end) == QUICK.count
 	end
 	task.within(PACED.after, quick.join, quick)
-	if not all_answered() then take_series(peer.samples, address, url.port, PACED, left) end
+	if not all_answered() then take_series(link, PACED, left) end
 	return quick:join()
 end
 
