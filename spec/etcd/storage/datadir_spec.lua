@@ -644,6 +644,12 @@ describe("datadir", function()
 		end
 		fstab = "/dev/a / ext4\n/dev/b /elsewhere ext4\n"
 		assert.equal("empty", datadir.read(place).state)
+		assert(fs.mkdir(dir))
+		fstab = ("/dev/b %s/link ext4\n"):format(dir)
+		for target, state in pairs { ["/proc"] = "empty", [dir] = "unknown", [dir .. "/none"] = "unknown" } do
+			assert.equal(0, proc.run { "ln", "-sfn", target, dir .. "/link", timeout = 30 }.status)
+			assert.equal(state, datadir.read(datadir.at(dir .. "/link/empty")).state, target)
+		end
 	end)
 
 	it("says where the log is, when etcd is told to keep it elsewhere and nobody has moved it", function()
