@@ -107,9 +107,16 @@ local function reads_output(text, config, specs)
 	end)
 end
 
-local function mounted_at_boot(volume)
+local function resolved(directory)
+	return paths.resolved(paths.absolute(directory) or directory)
+end
+
+-- /etc/fstab may name the mount point by a symbolic link on the way to one of these directories.
+local function mounted_at_boot(volume, ...)
 	for line in (fs.read("/etc/fstab", 1 << 20) or ""):gmatch "[^\n]+" do
-		if not line:find "noauto" and tables.contains(mounts.expected(line, volume), volume) then return true end
+		for _, point in ipairs(line:find "noauto" and {} or mounts.expected(line, volume, ...)) do
+			if resolved(point) == volume then return true end
+		end
 	end
 end
 
@@ -134,7 +141,6 @@ end
 ---@return JobContext
 function job_context.inspect(config, path, specs)
 	local mountinfo, added = fs.read("/proc/self/mountinfo", 16 << 20) or "", additions(path)
-	local function resolved(directory) return paths.resolved(paths.absolute(directory) or directory) end
 	local function volume_of(directory) return mounts.holding(mountinfo, resolved(directory)) end
 	local argv, data = config.exec or { "etcd" }, mounts.plain(config.env.ETCD_DATA_DIR)
 	local wal = config.wal_dir or config.env.ETCD_WAL_DIR or data .. "/member/wal"
@@ -147,7 +153,7 @@ function job_context.inspect(config, path, specs)
 	local tests_contents = mentions(text, TESTS_CONTENTS) and not text:find "mountpoint%s"
 	local function only_drop_in_mounts(point)
 		return mounts_volume(expanded(pre_start_commands(added)), point)
-			and (names_path(drop_in, point) or mounted_at_boot(point))
+			and (names_path(drop_in, point) or mounted_at_boot(point, data, wal))
 			and not (maps_volume(text, point) or mounts_anything((command:gsub("%-%-mount", ""))))
 	end
 	---@type JobContext
@@ -155,7 +161,7 @@ function job_context.inspect(config, path, specs)
 		resolved_wal = resolved(wal),
 		volume = volume,
 		wal_volume = volume and volume ~= volume_of(data),
-		in_fstab = volume and not mounted_by_job and mounted_at_boot(volume),
+		in_fstab = volume and not mounted_by_job and mounted_at_boot(volume, wal),
 		plain_directory = (fs.stat(data) or {}).type ~= "link",
 		own_peers = config.env.ETCD_CONFIG_FILE ~= nil or mentions(text, OWN_PEERS) or reads_output(text, config, specs),
 		copies = copies_data(text, data, wal),
@@ -165,7 +171,8 @@ function job_context.inspect(config, path, specs)
 	job.needs_database = not arrives_alone and needs_database(wal, snap)
 	job.data_volume = job.needs_database and volume_of(data) ~= volume and volume_of(data) or nil
 	local mounts_data = job.data_volume and mounts_volume(text, job.data_volume)
-	job.data_in_fstab = job.data_volume and not mounts_data and mounted_at_boot(job.data_volume)
+	job.data_in_fstab = job.data_volume and not (mounts_data and tests_contents)
+		and mounted_at_boot(job.data_volume, data)
 	job.link_volume = not job.plain_directory and volume_of(data:match "^.*/" or ".") or nil
 	job.awaits_link = job.link_volume and tests_contents and mounts_volume(text, job.link_volume)
 	job.mounts_unfenced = mounted_by_job and (job.wal_volume or tests_contents)

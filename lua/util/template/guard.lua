@@ -107,7 +107,6 @@ end
 local function conditions(config, form)
 	local job = config.job or {}
 	local awaits_volume, spares_database = job.volume and not job.in_fstab, not (job.own_peers or job.wal_volume)
-	local expects_data_volume = job.data_in_fstab and form ~= "script" -- a script's next command may mount it
 	local always = job.own_peers and not job.mounts_unfenced or not (awaits_volume or spares_database)
 	return {
 		[form] = true,
@@ -132,8 +131,8 @@ local function conditions(config, form)
 		link_beside_wal = job.link_volume and job.link_volume == job.volume and not (job.copies or job.own_peers),
 		awaits_link = job.awaits_link,
 		needs_database = job.needs_database,
-		expects_data_volume = expects_data_volume,
-		awaits_data_volume = job.data_volume and not expects_data_volume,
+		-- The commands after guard.script are unknown.
+		awaits_data_volume = job.data_volume and (not job.data_in_fstab or form == "script"),
 	}
 end
 

@@ -65,7 +65,7 @@ update_fence() {
 
 # etcd would serve only the keys that are in the WAL.
 refuse_lost_database() {
-	guard_log "$data/member/snap/db is missing, empty or not mounted. The WAL lacks its keys, so etcd will exit."
+	guard_log "$data/member/snap/db is missing or empty, and the WAL lacks some of its keys, so etcd will exit."
 	guard_log "Mount the volume, or run etcd-bootstrap diagnose with your policy for the next step."
 	make_etcd_exit_at_fence
 }
@@ -236,11 +236,10 @@ data_is_lost() {
 	! test -e "$data/member/snap/db" # if spares_database
 }
 
-# What lies under the mount point of a volume in /etc/fstab is not the database. Another volume may still be mounted,
-# and only onto an empty directory. etcd can take its database from a snapshot of the leader.
+# The job may still mount the data's volume, and only onto an empty directory. etcd can take its database from a
+# snapshot of the leader.
 database_is_lost() {
 	has_wal || return
-	! mountpoint -q @data_volume && findmnt --fstab @data_volume >/dev/null && return # if expects_data_volume
 	mountpoint -q @data_volume || return # if awaits_data_volume
 	! ls "$data"/member/snap/*.snap.db >/dev/null 2>&1 || return
 	LC_ALL=C stat -c %s "$data/member/snap/db" 2>&1 | grep -Eqx "0|.*: No such file or directory"

@@ -16,6 +16,7 @@ local job_node = {}
 ---@field separate_wal boolean?  the WAL is not on the data's volume
 ---@field mounts boolean?  the job mounts the volume, which is otherwise mounted at boot
 ---@field fstab boolean?  /etc/fstab lists the volume
+---@field link boolean?  /etc/fstab and the policy name the data's volume by a symbolic link
 ---@field mount_unit boolean?  systemd has made a unit of that entry, whose mount point is then $NODE/point
 ---@field upstart boolean?
 ---@field exec string?  the policy's command, separated by spaces
@@ -157,6 +158,10 @@ function job_node.new(w, name, setup)
 		assert(fs.mkdir(path, { mode = "0700" }))
 	end
 	for script, text in pairs(SCRIPTS) do node:save(script, "#!/bin/sh -e\n" .. node:expand(text) .. "\n") end
+	if setup.link then
+		world.succeed("ln", "-s", point, dir .. "/link")
+		point, machine.data = dir .. "/link", dir .. "/link"
+	end
 	node.enter, node.policy = systemd.boot(w, name, etcd), policy_of(node)
 	local units, escaped = dir .. "/units", point:gsub("[ \\]", { [" "] = "\\040", ["\\"] = "\\134" })
 	node:save("etc/fstab", setup.fstab and ("%s %s none bind,nofail\n"):format(node.volume, escaped) or "")

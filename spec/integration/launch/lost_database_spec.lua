@@ -23,6 +23,9 @@ local ROWS = {
 		drop_in = "ExecStart=\nExecStart=$ETCD --logger=zap" },
 	{ "a data volume in /etc/fstab, and a later drop-in that hides the shell", "ok ok ok", fstab = true,
 		drop_in = "InaccessiblePaths=/bin/sh" },
+	{ "a data volume that /etc/fstab names by a link", "ok ok ok", fstab = true, link = true },
+	{ "a data volume in /etc/fstab, and a drop-in whose mount fails", "ok ok ok", fstab = true, early = true,
+		drop_in = "ExecStartPre=-/bin/sh -c 'mountpoint -q $$UNSET || mount $NODE/missing $$UNSET'" },
 	{ "a drop-in that mounts the data volume", "ok - ok", mounts = true, early = true, drop_in = ATTACH },
 	{ "a drop-in that mounts onto an empty directory", "ok - ok", mounts = true, early = true, drop_in = IF_EMPTY },
 	-- The volume arrives after the guard has run.
@@ -89,7 +92,7 @@ describe("a generated job", function()
 			recover(node)
 			for _, script in ipairs { 'mkdir "$1/saved"; mv ./* "$1/saved"', "touch db" } do
 				world.invariant(assert.equal, "down", restart_after(script))
-				assert.matches("is missing, empty.*member and proxy", node:log())
+				assert.matches("is missing or empty.*member and proxy", node:log())
 			end
 			assert.equal("opened", restart_after 'mv "$1"/saved/* .')
 			w:must_get("a", "key", "value")
@@ -115,13 +118,10 @@ describe("a generated job", function()
 		end)
 	end
 
-	world.it("starts a database under the mount point only if /etc/fstab no longer has the volume", function(w)
+	world.it("starts data that was moved off its volume, although /etc/fstab still has that", function(w)
 		local node = started_node(w, { separate_wal = true, fstab = true })
 		recover(node)
 		sh(node, 'cp -a member "$2"')
-		world.invariant(assert.equal, "down", node:start())
-		node:power_off()
-		node:save("etc/fstab", "")
 		assert.equal("opened", node:start())
 		w:must_get("a", "key", "value")
 		w:stop "a"
