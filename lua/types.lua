@@ -520,7 +520,8 @@ function Permit:take(action) end
 ---@field copies boolean?      the job may copy, move or link the data into place
 ---@field needs_database boolean?  the WAL lacks keys of the database, which the job sees whenever it sees the rest
 ---@field data_volume string?  with `needs_database`: the mount point of the data directory, if the WAL is elsewhere
----@field data_in_fstab boolean?  that volume is mounted at boot, and a fence would defeat no mount by the job
+---@field data_in_fstab boolean?  that volume is mounted at boot, and not by the job
+---@field drop_in_mounts_data boolean?  a drop-in mounts it, before etcd's command runs
 ---@field fences_again boolean?  the guard must run once more, after the drop-ins' ExecStartPre=
 
 ---@class Want                 what a registrar is to make known

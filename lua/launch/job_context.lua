@@ -111,12 +111,19 @@ local function resolved(directory)
 	return paths.resolved(paths.absolute(directory) or directory)
 end
 
--- /etc/fstab may name the mount point by a symbolic link on the way to one of these directories.
-local function mounted_at_boot(volume, ...)
+-- Returns a mount point, and the paths on the way to a directory that reach it through symbolic links.
+local function aliases(volume, directory)
+	local names = { volume }
+	for slash in (directory .. "/"):gmatch ".()/" do
+		local path = directory:sub(1, slash - 1)
+		if path ~= volume and resolved(path) == volume then table.insert(names, path) end
+	end
+	return names
+end
+
+local function mounted_at_boot(volume)
 	for line in (fs.read("/etc/fstab", 1 << 20) or ""):gmatch "[^\n]+" do
-		for _, point in ipairs(line:find "noauto" and {} or mounts.expected(line, volume, ...)) do
-			if resolved(point) == volume then return true end
-		end
+		if not line:find "noauto" and tables.contains(mounts.expected(line, volume), volume) then return true end
 	end
 end
 
@@ -153,7 +160,7 @@ function job_context.inspect(config, path, specs)
 	local tests_contents = mentions(text, TESTS_CONTENTS) and not text:find "mountpoint%s"
 	local function only_drop_in_mounts(point)
 		return mounts_volume(expanded(pre_start_commands(added)), point)
-			and (names_path(drop_in, point) or mounted_at_boot(point, data, wal))
+			and (names_path(drop_in, point) or mounted_at_boot(point))
 			and not (maps_volume(text, point) or mounts_anything((command:gsub("%-%-mount", ""))))
 	end
 	---@type JobContext
@@ -161,7 +168,7 @@ function job_context.inspect(config, path, specs)
 		resolved_wal = resolved(wal),
 		volume = volume,
 		wal_volume = volume and volume ~= volume_of(data),
-		in_fstab = volume and not mounted_by_job and mounted_at_boot(volume, wal),
+		in_fstab = volume and not mounted_by_job and mounted_at_boot(volume),
 		plain_directory = (fs.stat(data) or {}).type ~= "link",
 		own_peers = config.env.ETCD_CONFIG_FILE ~= nil or mentions(text, OWN_PEERS) or reads_output(text, config, specs),
 		copies = copies_data(text, data, wal),
@@ -170,9 +177,10 @@ function job_context.inspect(config, path, specs)
 	local arrives_alone = job.copies or volume_of(snap) ~= volume and volume_of(snap) ~= volume_of(data)
 	job.needs_database = not arrives_alone and needs_database(wal, snap)
 	job.data_volume = job.needs_database and volume_of(data) ~= volume and volume_of(data) or nil
-	local mounts_data = job.data_volume and mounts_volume(text, job.data_volume)
-	job.data_in_fstab = job.data_volume and not (mounts_data and tests_contents)
-		and mounted_at_boot(job.data_volume, data)
+	local data_points = job.data_volume and aliases(job.data_volume, data) or {}
+	local mounts_data = tables.any(data_points, function(point) return mounts_volume(text, point) end)
+	job.data_in_fstab = not mounts_data and tables.any(data_points, mounted_at_boot)
+	job.drop_in_mounts_data = tables.any(data_points, only_drop_in_mounts)
 	job.link_volume = not job.plain_directory and volume_of(data:match "^.*/" or ".") or nil
 	job.awaits_link = job.link_volume and tests_contents and mounts_volume(text, job.link_volume)
 	job.mounts_unfenced = mounted_by_job and (job.wal_volume or tests_contents)

@@ -100,7 +100,8 @@ describe("the start guard", function()
 				config.member_id, config.claimed = etcd.decimal "8d87ac79ec66d5f4", bit(0, 1798892002)
 				config.job = { volume = bit(1, "/var"), fences_again = bit(2), copies = bit(2), own_peers = bit(3),
 					mounts_unfenced = bit(4), in_fstab = bit(5), requires_volume = bit(5), wal_volume = bit(6),
-					needs_database = bit(6), data_volume = bit(6, "/var/lib"), data_in_fstab = bit(6) and bit(4) }
+					needs_database = bit(6), data_volume = bit(6, "/var/lib"), data_in_fstab = bit(6) and bit(4),
+					drop_in_mounts_data = bit(6) and bit(5) }
 				local job = assert(template.render(name, config))
 				for line in job:gmatch "[^\n]+" do assert(#line:gsub("\t", "    ") <= 120, line) end
 				assert.equal(config.claimed ~= nil, job:find "has_never_started" ~= nil)

@@ -59,9 +59,11 @@ function volumes.missing(place)
 	local expected = mounts.expected(fs.read("/etc/fstab", 1 << 20) or "", from_root(place.path), from_root(place.wal))
 	local mountinfo = (expected[1] or place.volumes and fs.stat(place.volumes)) and read_mountinfo()
 	if not mountinfo then return nil end
-	for i, dir in ipairs(expected) do expected[i] = fs.realpath(dir) or dir end -- `mount` follows symbolic links
-	local listed = mounts.missing(expected, mountinfo)
-	if listed then return ("%s is in /etc/fstab and is not mounted, but may hold etcd's data; mount it"):format(listed) end
+	for _, dir in ipairs(expected) do
+		if mounts.missing({ fs.realpath(dir) or dir }, mountinfo) then -- `mount` follows symbolic links
+			return ("%s is in /etc/fstab and is not mounted, but may hold etcd's data; mount it"):format(dir)
+		end
+	end
 	return place.volumes and missing_since_start(place, mountinfo)
 end
 

@@ -107,6 +107,9 @@ end
 local function conditions(config, form)
 	local job = config.job or {}
 	local awaits_volume, spares_database = job.volume and not job.in_fstab, not (job.own_peers or job.wal_volume)
+	local fences_again = form == "unit" and job.fences_again
+	local awaits_drop_ins = fences_again and job.drop_in_mounts_data
+	local expects_data_volume = job.data_in_fstab and form ~= "script" -- the commands after guard.script are unknown
 	local always = job.own_peers and not job.mounts_unfenced or not (awaits_volume or spares_database)
 	return {
 		[form] = true,
@@ -119,7 +122,7 @@ local function conditions(config, form)
 		requires_volume = job.requires_volume,
 		requires_link = job.requires_link,
 		fence_suffices = config.claimed and job.in_fstab and not job.requires_link,
-		fences_again = form == "unit" and job.fences_again,
+		fences_again = fences_again,
 		always_fences = always,
 		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),
 		checks_peers = not always and not job.mounts_unfenced,
@@ -131,8 +134,8 @@ local function conditions(config, form)
 		link_beside_wal = job.link_volume and job.link_volume == job.volume and not (job.copies or job.own_peers),
 		awaits_link = job.awaits_link,
 		needs_database = job.needs_database,
-		-- The commands after guard.script are unknown.
-		awaits_data_volume = job.data_volume and (not job.data_in_fstab or form == "script"),
+		awaits_data_volume = job.data_volume and not (expects_data_volume or awaits_drop_ins),
+		awaits_drop_ins = awaits_drop_ins,
 	}
 end
 

@@ -84,6 +84,7 @@ require_volume() {
 # has accepted. ExecStartPost= may be rewriting the record by now, so an empty one proves nothing.
 # The program is found as systemd finds it, and gets the service's PATH without what guard.lua has appended.
 update_fence_and_exec() {
+	drop_ins_have_run=yes # if awaits_drop_ins
 	require_volume # if requires_mount
 	if ! has_first_start_claim && test -n "${GUARD_FOUND_CLAIM:-$(grep -s GUARD_FOUND_CLAIM "$record")}"; then
 		remove_fence
@@ -241,6 +242,7 @@ data_is_lost() {
 database_is_lost() {
 	has_wal || return
 	mountpoint -q @data_volume || return # if awaits_data_volume
+	mountpoint -q @data_volume || test -n "${drop_ins_have_run:-}" || return # if awaits_drop_ins
 	! ls "$data"/member/snap/*.snap.db >/dev/null 2>&1 || return
 	LC_ALL=C stat -c %s "$data/member/snap/db" 2>&1 | grep -Eqx "0|.*: No such file or directory"
 }

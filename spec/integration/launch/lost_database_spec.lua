@@ -26,6 +26,10 @@ local ROWS = {
 	{ "a data volume that /etc/fstab names by a link", "ok ok ok", fstab = true, link = true },
 	{ "a data volume in /etc/fstab, and a drop-in whose mount fails", "ok ok ok", fstab = true, early = true,
 		drop_in = "ExecStartPre=-/bin/sh -c 'mountpoint -q $$UNSET || mount $NODE/missing $$UNSET'" },
+	{ "a data volume in /etc/fstab, and a drop-in that skips its mount", "ok ok ok", fstab = true, early = true,
+		drop_in = "ExecStartPre=-/bin/sh -c 'test -e $NODE/missing && mount $NODE/missing $$UNSET'" },
+	{ "a drop-in that mounts by a link onto an empty directory", "ok - ok", fstab = true, link = true, mounts = true, early = true,
+		drop_in = "ExecStartPre=/bin/sh -c 'ls -A $NODE/link/ | grep -q . || mount --bind $NODE/volume $NODE/link'" },
 	{ "a drop-in that mounts the data volume", "ok - ok", mounts = true, early = true, drop_in = ATTACH },
 	{ "a drop-in that mounts onto an empty directory", "ok - ok", mounts = true, early = true, drop_in = IF_EMPTY },
 	-- The volume arrives after the guard has run.
