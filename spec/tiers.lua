@@ -128,7 +128,7 @@ return {
 			"integration/launch/lost_database" },
 	},
 	{
-		name = "lifecycle",
+		name = "lifecycle", jobs_per_core = 2,
 		about = "every shipped unit, job and user data on whole nodes, through reboots, a lost disk and a replacement",
 		needs = { deps = { "lifecycle" }, debian = { "13 --bootable" }, go = { "metadata-mock" },
 			python = { "moto", "ansible" }, conda = { "opentofu" }, make = { "deb", "tar" } },

@@ -153,6 +153,19 @@ describe("the test runner", function()
 		assert.same({ 20, 20, 2, 5 }, { totals.passed, totals.cpu, most[false], most[true] })
 	end)
 
+	it("lets a group have its own limit on the jobs that wait", function()
+		local queue, running, most = {}, 0, {}
+		for i = 1, 20 do queue[i] = { name = tostring(i), waits = true, group = i <= 10 and "a" or "b", at_once = i <= 10 and 2 or nil } end
+		runner.run(queue, { computing = 1, waiting = 5, print = function() end, run = function(job)
+			running = running + 1
+			most[job.group] = math.max(most[job.group] or 0, running)
+			task.sleep(0)
+			running = running - 1
+			return { passed = 1, skipped = 0, failures = {}, seconds = 0, cpu = 1, log = "" }
+		end })
+		assert.same({ a = 2, b = 5 }, most)
+	end)
+
 	it("starts the jobs of a group once those of the previous group have ended", function()
 		local queue, events = {}, ""
 		for group in ("aabbc"):gmatch "." do queue[#queue + 1] = { name = group, group = group, waits = #queue % 2 == 0 } end

@@ -14,6 +14,7 @@ local jobs = {}
 ---@field tier TestTier?  decides what it sees of the cache
 ---@field group string?  jobs of different groups never run at the same time
 ---@field waits boolean?  it mostly waits for servers, so that several can share a core
+---@field at_once integer?  replaces the limit on waiting jobs for its group
 ---@field rerun boolean?  a failed test gets a second attempt
 ---@field host_network boolean?  it downloads something, so it cannot have a network namespace
 

@@ -31,7 +31,7 @@ local function run_batch(jobs, results, o)
 		return true
 	end
 	assert(task.all(
-		function() return task.map(waiting, run, o.waiting) end,
+		function() return task.map(waiting, run, jobs[1].at_once or o.waiting) end,
 		function() return task.map(computing, run, o.computing) end))
 end
 

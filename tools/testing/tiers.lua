@@ -13,6 +13,7 @@ local tiers = {}
 ---@field sanitizes boolean?  it runs every spec of the C core under the sanitizers, in place of the plain build
 ---@field commands {[1]: string, [2]: string}[]?  further jobs: a name, and a shell command that ends with a tally
 ---@field host_network boolean?  its jobs download something
+---@field jobs_per_core integer?  of a group whose integration specs compute so much that more would hit the time limit
 
 local function starts_with(text, prefix)
 	return text:sub(1, #prefix) == prefix
