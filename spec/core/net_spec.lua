@@ -280,7 +280,9 @@ describe("net.handshake", function()
 	it("tells a refusal from a timeout", function()
 		assert.same({ nil, "Connection refused", "refused" }, { net.handshake("127.44.9.1", 8001, 5) })
 		local _ <close> = listen(0)
-		assert.same({ nil, "Connection timed out", "timeout" }, { net.handshake("127.44.9.1", 8001, 0.05) })
+		local seconds, message, code = net.handshake("127.44.9.1", 8001, 0.05)
+		assert.same({ nil, "timeout" }, { seconds, code })
+		assert.matches("^%a+ timed out$", message) -- glibc and musl begin with different words
 		assert.equal("timeout", (select(3, task.within(0.01, net.handshake, "127.44.9.1", 8001, 60))))
 	end)
 
