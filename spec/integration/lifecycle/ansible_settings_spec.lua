@@ -126,11 +126,12 @@ describe("the Ansible role", function()
 		end
 
 		world.write(control.dir .. "/own.lua.j2", (world.read(control.dir .. "/old/roles/etcd_bootstrap/templates/default.lua.j2")
-			:gsub("data_dir =", "peer_port = 12380, %0"):gsub('scheme = "https", p', 'scheme = "http", p')))
+			:gsub("data_dir =", "peer_port = 12380, %0")))
 		control.vars.etcd_bootstrap_template = "own.lua.j2"
 		play "site.yml"
-		local settings = control.node.etcd1:run "cat /proc/$(pidof etcd)/environ"
-		assert.matches(":12380", settings)
-		assert.matches("ETCD_ADVERTISE_CLIENT_URLS=http://", settings)
+		assert.matches(":12380", control.node.etcd1:run "cat /proc/$(pidof etcd)/environ")
+
+		world.write(control.dir .. "/own.lua.j2", (world.read(control.dir .. "/own.lua.j2"):gsub('scheme = "https", p', 'scheme = "http", p')))
+		control:refused("", "change the client URL from https on port 2379 to http on port 2379")
 	end)
 end)

@@ -87,7 +87,8 @@ def endpoint(urls: str) -> str:
 def changes(old: dict[str, str], new: dict[str, str], running: bool, managed: bool) -> list[str]:
     """Describes each difference that the role refuses.
 
-    A stopped node has only its data to lose. A restart can change the URLs, but a takeover is not meant to.
+    A stopped node has only its data to lose. A restart can move a peer URL, but only the role's own node is meant to.
+    With another client URL, the gate before the restart could not reach etcd.
     """
     found = []
     for name, label in DIRECTORIES.items() if old.get("ETCD_DATA_DIR") and new.get("ETCD_DATA_DIR") else []:
@@ -95,8 +96,9 @@ def changes(old: dict[str, str], new: dict[str, str], running: bool, managed: bo
         if before != after and (running or (may_have_data(old) and not has_data(new))):
             found.append(f"the {label} from {before} to {after}")
             break
-    for name, label in URLS.items() if running and not managed else []:
-        if name in old and name in new and endpoint(old[name]) != endpoint(new[name]):
+    for name, label in URLS.items() if running else []:
+        differs = name in old and name in new and endpoint(old[name]) != endpoint(new[name])
+        if differs and not (managed and label == "peer"):
             found.append(f"the {label} URL from {endpoint(old[name])} to {endpoint(new[name])}")
     return found
 
