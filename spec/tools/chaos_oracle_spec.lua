@@ -20,7 +20,8 @@ local function truth_with(changes)
 		for key, value in pairs(changes[name] or {}) do node[key] = value end
 		nodes[i], nodes[name] = node, node
 	end
-	return { nodes = nodes, cuts = changes.cuts or 0, backups = true, marker = changes.marker, forked = changes.forked }
+	return { nodes = nodes, cuts = changes.cuts or 0, backups = true, marker = changes.marker, forked = changes.forked,
+		unarchivable = changes.unarchivable }
 end
 
 -- Each problem is a list of its cause, detail and advice.
@@ -56,6 +57,12 @@ describe("the chaos oracle", function()
 		local view = view_of("a", { "not-ready" }, { "etcd-down" })
 		assert.same({ judge.NOISE }, column(judge.view(truth_with { a = copy }, view), "kind"))
 		assert.same({}, judge.view(truth_with { a = copy, b = { serves = false, cluster = false } }, view))
+	end)
+
+	it("counts a WAL that may not be archived as one fault", function()
+		local truth, refused = truth_with { unarchivable = true }, { "job-failed" }
+		assert.same({}, judge.view(truth, view_of("a", refused)))
+		assert.same({ judge.NOISE }, column(judge.view(truth, view_of("a", refused, { "job-waiting" })), "kind"))
 	end)
 
 	for _, case in ipairs {

@@ -117,6 +117,7 @@ function evidence.faults(truth)
 		add_observed(kinds, truth, node)
 	end
 	kinds.cut_from, kinds.marker = nil, truth.marker and kinds.store or nil
+	kinds.unarchivable = truth.unarchivable or nil
 	for i = 1, truth.cuts do kinds["cut " .. i] = true end
 	if not next(kinds) and not lists.all(nodes, function(node) return node.serves end) then return { "not serving" } end
 	return check.sorted(kinds)

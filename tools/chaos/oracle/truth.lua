@@ -49,6 +49,7 @@ local FULL = 1 << 20 -- bytes that are left
 ---@field nodes NodeTruth[]  also by name
 ---@field cuts integer  how many are in force
 ---@field backups boolean?  supervisors take backups
+---@field unarchivable boolean?  see ChaosFleet
 ---@field marker boolean?  the policy has a marker, which fails together with the store
 ---@field marker_exists boolean?
 ---@field forked boolean?  two clusters run, or have run, at the same time, or one has served again after another
@@ -155,7 +156,7 @@ function truth.observe(all, timeout)
 		end
 	end
 	return { nodes = nodes, cuts = cuts, backups = all.command == "supervise" and policy.backup ~= nil,
-		marker = policy.marker and true, forked = history.forked,
+		marker = policy.marker and true, forked = history.forked, unarchivable = all.unarchivable,
 		marker_exists = (fs.stat(all.share.directory .. "/marker.json") or fs.stat(all.world.root .. "/marker.json")) ~= nil }
 end
 

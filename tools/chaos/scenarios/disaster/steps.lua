@@ -11,6 +11,7 @@ local inventory = require "tools.chaos.scenarios.disaster.inventory"
 local orders = require "tools.chaos.scenarios.disaster.orders"
 local staging = require "tools.chaos.scenarios.disaster.staging"
 local task = require "util.task"
+local world = require "spec.integration.world"
 
 ---@class DisasterStep
 ---@field requires? fun(node: DisasterNode, trial: DisasterTrial): any  of each node; absent if the step takes none
@@ -134,6 +135,7 @@ steps.alarm = { requires = serving, run = function(trial, nodes, alarm) faults.a
 -- `auth NODE`
 steps.auth = { requires = serving, run = function(trial, nodes)
 	trial.auth = true
+	trial.fleet.unarchivable = trial.setup.archive and world.etcd_version():find "^3%.4%." ~= nil
 	client.enable_auth(nodes[1])
 end }
 
