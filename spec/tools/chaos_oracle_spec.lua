@@ -65,6 +65,12 @@ describe("the chaos oracle", function()
 		assert.same({ judge.NOISE }, column(judge.view(truth, view_of("a", refused, { "job-waiting" })), "kind"))
 	end)
 
+	it("expects the archive to work again once no cluster needs a login", function()
+		local open = { anonymous = true }
+		local truth = truth_with { unarchivable = true, a = open, b = open, c = open }
+		assert.same({ judge.NOISE }, column(judge.view(truth, view_of("a", { "job-failed" })), "kind"))
+	end)
+
 	for _, case in ipairs {
 		{ "a stopped member", { c = STOPPED }, { "member-down", "a voter is down: c is unreachable" } },
 		{ "the firewall as the second guess", { c = STOPPED },

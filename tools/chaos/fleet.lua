@@ -69,7 +69,7 @@ local FAULTS = { "off", "paused", "clock", "disk_limit", "unmounted", "damaged",
 ---@field network ChaosNetwork
 ---@field share ChaosShare  the backup store
 ---@field exempt string?  the address of a server that only a partition with `to` cuts off
----@field unarchivable boolean?  the WAL has passwords, and the policy archives it without encryption
+---@field unarchivable boolean?  a WAL had passwords, and the policy archives it without encryption
 ---@field private mounts string[]
 ---@field private skewed table<string, true>  the nodes whose clock was ever set
 local Fleet = {}

@@ -96,6 +96,7 @@ local function add_observed(kinds, truth, node)
 	local original = node.copy_of and truth.nodes[node.copy_of]
 	add("original of a copy down", original and not original.cluster and (original.service or not node.cluster))
 	add("alarm", node.serves and node.unhealthy)
+	add("unarchivable", truth.unarchivable and node.cluster and not node.anonymous) -- a restore can undo `auth`
 	add("learner", node.learners[1])
 	add("pause file", node.pause_file)
 	add("certificate expiring", node.expiring)
@@ -117,7 +118,6 @@ function evidence.faults(truth)
 		add_observed(kinds, truth, node)
 	end
 	kinds.cut_from, kinds.marker = nil, truth.marker and kinds.store or nil
-	kinds.unarchivable = truth.unarchivable or nil
 	for i = 1, truth.cuts do kinds["cut " .. i] = true end
 	if not next(kinds) and not lists.all(nodes, function(node) return node.serves end) then return { "not serving" } end
 	return check.sorted(kinds)

@@ -31,6 +31,7 @@ local FULL = 1 << 20 -- bytes that are left
 ---@field listens boolean?  its client port does not refuse connections
 ---@field peer_responds boolean?  etcd or a waiting service responds on its peer port
 ---@field serves boolean?  its etcd serves linearizable reads
+---@field anonymous boolean?  it serves them without a login
 ---@field unhealthy boolean?  its etcd responds that it is not healthy
 ---@field cluster string?  the ID of its etcd's cluster
 ---@field applied string?  its applied Raft index
@@ -81,13 +82,14 @@ local function name_at(nodes, url)
 end
 
 -- etcd confirms its quorum before it checks the login and the alarms.
-local function serves_read(at)
+local function serves_read(seen, at)
 	local response, message = client.post(at, "kv/range", { key = "AA==" })
+	seen.anonymous = response ~= nil
 	return response ~= nil or client.needs_login(message) or message:find "corrupt cluster" ~= nil
 end
 
 local function probe(seen, nodes, peer, at)
-	local read = task.spawn(serves_read, at)
+	local read = task.spawn(serves_read, seen, at)
 	local health, _, code = get(at, "/health")
 	local response = get(peer, "/members")
 	local members, id = member_list(response, at)
