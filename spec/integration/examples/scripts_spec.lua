@@ -118,6 +118,7 @@ describe("the template guide's start script", function()
 		world.succeed("mkdir", "-p", node.dir .. "/templates")
 		for path, text in page:gmatch "```lua\n%-%- (%S+)(.-)```" do world.write(node.dir .. "/" .. path, text) end
 		local script = page:match "```sh\n#!/bin/sh %-e(\n.-)```":gsub("([\n(])etcd%-bootstrap", '%1"$0"')
+		script = script:gsub(" &%)", (" && touch %s/finished &)"):format(node.dir))
 		w:process(name, { "sh", "-ec", script, world.binary })
 	end
 
@@ -129,5 +130,8 @@ describe("the template guide's start script", function()
 		start(w, "b")
 		w:converge "a b"
 		w:must_get("b", "k", "v")
+		for _, name in ipairs { "a", "b" } do -- `finish` is detached, and would wait for an etcd that the test has killed
+			world.wait(function() return world.read(w:machine(name).dir .. "/finished") end, 30, "finish succeeds on " .. name)
+		end
 	end)
 end)
