@@ -86,6 +86,18 @@ function Writer:rivals()
 	return ids[2] and "two clusters took writes: " .. table.concat(ids, ", ")
 end
 
+-- Returns how far the stored revisions are ahead of each member's, by the newest stored write that it acknowledged.
+-- That is 0 unless the members have diverged, as etcd 3.4 can by itself.
+local function revision_offsets(acked, stored)
+	local offsets, newest = {}, {}
+	for key, how in pairs(acked) do
+		if stored[key] and stored[key] > (newest[how.via] or 0) then
+			offsets[how.via], newest[how.via] = stored[key] - how.revision, stored[key]
+		end
+	end
+	return offsets
+end
+
 --- What had been acknowledged, by that revision if one is given, and cannot be read there (a linearizable read)
 --- -> keys, sorted | nil, message
 function Writer:missing(base, revision)
@@ -97,10 +109,11 @@ function Writer:missing(base, revision)
 	end
 	local there, lost = {}, {}
 	for _, pair in ipairs(answer.kvs or {}) do
-		there[crypto.unbase64(pair.key)] = true
+		there[crypto.unbase64(pair.key)] = tonumber(pair.mod_revision)
 	end
+	local offsets = revision_offsets(self.acked, there)
 	for key, how in pairs(self.acked) do
-		if how.at < asked and how.revision <= (revision or math.huge) and not there[key] then
+		if how.at < asked and how.revision + (offsets[how.via] or 0) <= (revision or math.huge) and not there[key] then
 			table.insert(lost, key)
 		end
 	end

@@ -40,11 +40,9 @@ local function check_backups(trial)
 		local path, metadata = directory .. file:gsub("json$", "db"), json.decode(world.read(directory .. file))
 		local problem = flaw(world.read(path), metadata)
 		if problem then trial:fail("lost", "the backup %s cannot be restored: %s", path, problem) end
-		table.insert(backups, { path = path, revision = metadata.revision, disputed = metadata.disputed })
+		table.insert(backups, { path = path, revision = metadata.revision })
 	end
 	trial:count("operations", "backup", #backups)
-	-- etcd 3.4 can diverge by itself. One member's revision then does not date the writes that another acknowledged.
-	backups = lists.filter(backups, function(backup) return not backup.disputed end)
 	if not backups[1] or not proc.run { "etcdutl", "version", timeout = 20 } then return end
 	table.sort(backups, function(a, b) return a.revision < b.revision end)
 	check_restore(trial, backups[(#backups + 1) // 2])
