@@ -1,6 +1,6 @@
 # CFLAGS, CPPFLAGS, LDFLAGS and DESTDIR are left to packagers. Required flags are in the OWN_ variables.
 
-VERSION  = 0.7.0
+VERSION  = 0.8.0
 # Between releases, the binary and the packages have the version of the last one with +dev.
 BUILT_VERSION := $(shell tools/release --version)
 BUILD    = build
