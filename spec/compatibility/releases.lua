@@ -11,8 +11,9 @@ local tables = require "util.tables"
 
 local releases = { FIRST = "381b993", FIRST_WITH_TEST = "71537d0", FIRST_WITH_EXPORT = "0c50a0bd" }
 
--- The first build, and 0.1.0 to 0.7.0. A release with a tag such as v1.2.3 needs no entry.
-local COMMITS = { "381b993", "71537d0", "0c50a0bd", "536813d2", "72e3b77b", "3e816bb4", "274ba24a", "2cd1d6fc" }
+-- The first build, and 0.1.0 to 0.8.0. A release with a tag such as v1.2.3 needs no entry.
+local COMMITS = { "381b993", "71537d0", "0c50a0bd", "536813d2", "72e3b77b", "3e816bb4", "274ba24a", "2cd1d6fc",
+	"2af27ca2" }
 local HANDLER = os.getenv "PWD" .. "/spec/support/handler.lua"
 -- An old spec may mock a module that is no longer used. Its requests must not reach a real server then.
 local OFFLINE = { "unshare", proc.uid() == 0 and "-n" or "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "-" }
