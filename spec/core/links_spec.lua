@@ -167,3 +167,48 @@ describe("root in another user's directory", function()
 		assert.equal("SECRET\n", fs.read(here:path "private/b"))
 	end)
 end)
+
+describe("root and /proc", function()
+	local READ = [=[
+		for _, path in ipairs(arg) do
+			local text, _, code = require "core.fs".read(path)
+			io.write(text and "ok" or code, " ")
+		end]=]
+
+	-- Runs a script in which `try PATH...` prints the outcome of each read.
+	local function outcomes(wrapper, script)
+		assert(fs.write(here:path "read.lua", READ))
+		assert(fs.write(here:path "script", 'try() { ./binary lua read.lua "$@"; }\n' .. script))
+		return sh(("cp /proc/%s/exe binary; %s sh -e script"):format(fs.realpath "/proc/self":match "%d+", wrapper))
+	end
+
+	root_it("reads its own process in a user namespace, but nothing on the word of an unmapped user", function()
+		if not os.execute(AS_USER .. "unshare -rm true 2>/dev/null") then pending "needs a user namespace" end
+		sh [[USER sh -c 'echo x >home/file; chmod 600 home/file'; mkdir proc; ln -s ../home/file proc/self
+			ln -s /proc/self/fd home/fd; ln -s /proc/self/fd/0 home/stdin; chown -h 4001 home/fd home/stdin]]
+		assert.equal("65534 ok ok ok ok ok ok ok ok denied ", outcomes("USER unshare -r", [[
+			printf '%s ' $(stat -c %u /proc)
+			try /proc/self/mountinfo /proc/thread-self/stat /proc/mounts /proc/net/dev /proc/sys/kernel/random/boot_id
+			try home/fd/0 home/stdin <home/file
+			(here=$PWD; cd /proc; $here/binary lua $here/read.lua self/stat)
+			try proc/self]]))
+	end)
+
+	root_it("does not take the top directory of another file system for it", function()
+		if not os.execute "unshare -m true 2>/dev/null" then pending "needs a mount namespace" end
+		assert.equal("denied denied ", outcomes("unshare -m", [[
+			mount -t tmpfs -o uid=65534,mode=755 none /proc
+			ln -s $PWD/private /proc/self; chown -h 65534 /proc/self
+			try /proc/self/b
+			chown 0 /proc; mkdir /proc/dir; ln -s /proc/dir/link /proc/trusted; ln -s $PWD/private /proc/dir/link
+			chown -hR 4001 /proc/dir
+			try /proc/trusted/b]]))
+	end)
+
+	root_it("enters another mount namespace through a second mount of it", function()
+		if not os.execute "unshare -m true 2>/dev/null" then pending "needs a mount namespace" end
+		assert.equal("missing ok ", outcomes("unshare -m", [[
+			mount -t proc none volume; mount -t tmpfs -o mode=755 none public; echo x >public/inside
+			unshare -m sh -ec 'umount public; ./binary lua read.lua public/inside volume/$0/root$PWD/public/inside' $$]]))
+	end)
+end)

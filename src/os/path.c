@@ -16,9 +16,13 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #define LINKS_MAX 40
+#define PROC_MAGIC 0x9fa0
+#define PROC_TOP_INODE 1
 
 struct walk {
 	struct path *path;
@@ -76,12 +80,31 @@ static bool shift(struct walk *w)
 	return true;
 }
 
+/* Return whether the current directory is in a proc file system, wherever that is mounted. */
+static bool in_proc(const struct walk *w)
+{
+	const struct path *p = w->path;
+	char name[PATH_MAX];
+	struct statfs fs;
+
+	if (major(w->parent.st_dev) != 0)
+		return false;
+	if (p->dir >= 0 && w->entry == 0)
+		return fstatfs(p->dir, &fs) == 0 && fs.f_type == PROC_MAGIC;
+	snprintf(name, sizeof name, "%.*s.", (int)w->entry, p->name);
+	int fd = openat(p->dir, name, O_PATH | O_CLOEXEC);
+	bool found = fd >= 0 && fstatfs(fd, &fs) == 0 && fs.f_type == PROC_MAGIC;
+	close_fd(&fd);
+	return found;
+}
+
 /* Return who can replace an entry of the current directory; entry is NULL if it is missing. */
 static struct user holder_of(const struct walk *w, const struct stat *entry)
 {
 	const struct stat *dir = &w->parent;
 
-	if (!w->root)
+	/* The top of /proc is the kernel's, although a user namespace shows nobody as its owner. */
+	if (!w->root || (dir->st_uid != 0 && dir->st_ino == PROC_TOP_INODE && in_proc(w)))
 		return (struct user){ 0, 0 };
 	/* Of several who can write to a directory of root's, the entry's owner has made it. */
 	bool shared = dir->st_uid == 0 && (dir->st_mode & (S_IWGRP | S_IWOTH));
@@ -156,13 +179,6 @@ static bool follow(struct walk *w, const struct stat *link, int fd)
 	return *w->rest != '/' || begin(w);
 }
 
-static bool in_proc(const struct stat *st)
-{
-	struct stat self;
-
-	return lstat("/proc/self", &self) == 0 && self.st_dev == st->st_dev;
-}
-
 /* Enter the directory that the name ends in.  Takes over *fd, which is that directory or -1. */
 static bool descend(struct walk *w, const struct stat *st, int *fd)
 {
@@ -180,8 +196,9 @@ static bool descend(struct walk *w, const struct stat *st, int *fd)
 		memcpy(p->name + strlen(p->name), "/", sizeof "/");
 	*fd = -1;
 	w->parent = *st;
+	w->entry = strlen(p->name);
 	if (p->actor.uid && strlen(w->rest) <= w->own && !strstr(w->rest, "/../") &&
-	    user_controls(&w->actor, st) && !in_proc(st)) {
+	    user_controls(&w->actor, st) && !in_proc(w)) {
 		user_restore();
 		p->actor.uid = 0;
 		*explanation = '\0';
@@ -196,7 +213,7 @@ static bool pass(struct walk *w, struct stat *st, int *fd)
 	bool last = !*w->rest;
 
 	if (S_ISLNK(st->st_mode)) {
-		if (!in_proc(st) || (last && w->end == PATH_REPLACE))
+		if (!in_proc(w) || (last && w->end == PATH_REPLACE))
 			return follow(w, st, *fd);
 		if (p->actor.uid || p->holder.uid) /* it leads to whatever some process has open */
 			return stop(EACCES);
