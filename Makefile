@@ -107,7 +107,7 @@ docs: $(BIN) ## regenerate the references of commands and problems, the man page
 screenshot: $(BIN) ## regenerate docs/status-page.png from a real cluster
 	@tools/deps demo browser
 	PATH="$$PATH:$${ETCD_BOOTSTRAP_CACHE:-$$HOME/.cache/etcd-bootstrap}/etcd/usr/bin" ETCD_BOOTSTRAP=$(abspath $(BIN)) \
-		$(BIN) lua tools/screenshot.lua $(CURDIR)/docs/status-page.png
+		tools/testing/sandbox $(BUILD)/sandbox $(BIN) lua tools/screenshot.lua $(CURDIR)/docs/status-page.png
 
 .PHONY: docs screenshot
 

@@ -59,7 +59,7 @@ describe("a tier's cache", function()
 	it("has nothing but Debian's etcd under `make test`", function()
 		if not os.getenv "TALLY" then pending "not run by tools/test" end
 		local own = os.getenv "ETCD_BOOTSTRAP_CACHE"
-		assert.equal(os.getenv "HOME" .. "/.cache/etcd-bootstrap", own)
+		assert.equal(fs.realpath(os.getenv "HOME" .. "/.cache/etcd-bootstrap"), assert(fs.realpath(own)))
 		assert.same({ fs.stat(own .. "/etcd") and "etcd" }, fs.list(own))
 	end)
 end)

@@ -128,6 +128,55 @@ describe("the test runner", function()
 		end
 	end)
 
+	describe("on a host with etcd-bootstrap's own files", function()
+		local FILES = { "var/lib/etcd/member", "var/lib/etcd.state/nodes/a.json", "var/lib/etcd-bootstrap/a",
+			"etc/etcd-bootstrap.lua", "etc/etcd-bootstrap/policies/steady.lua", "etc/etcd-start-guard/a", "run/etcd.env",
+			"etc/systemd/system/etcd.service.d/a.conf", "usr/lib/systemd/system/etcd.service.d/a.conf",
+			"home/.local/state/etcd-bootstrap/a.json", "home/.local/share/etcd-bootstrap/a", "home/.aws/credentials" }
+		local host
+
+		-- Runs a job in the host's root directory. The job itself passes if the script succeeds.
+		local function run_script(script)
+			local env = { SANDBOX_ROOT = host, HOME = host .. "/home", XDG_STATE_HOME = host .. "/home/.local/state" }
+			return run_job { name = "command", env = env, rerun = true,
+				argv = { "sh", "-ec", 'cd "$0"; ' .. script .. "; echo 1 passed, 0 failed, 0 skipped", host } }
+		end
+
+		before_each(function()
+			host = here:path "the host"
+			for _, file in ipairs(FILES) do here:write("the host/" .. file, "the host's") end
+		end)
+
+		it("refuses to run a job if it cannot hide them", function()
+			local unshare = here:write("bin/unshare", "#!/bin/sh\nexit 1\n", "0755")
+			local totals, output = run_job { name = "command", argv = { "echo", "1 passed, 0 failed, 0 skipped" },
+				env = { SANDBOX_ROOT = host, PATH = unshare:gsub("/unshare$", ":") .. os.getenv "PATH" } }
+			assert.same({ 0, 1, 0, 0 }, totals)
+			assert.matches("cannot hide " .. host .. "/etc/etcd", output, 1, true)
+		end)
+
+		if not os.execute "unshare --mount --map-root-user true 2>/dev/null" then return end
+
+		it("hides them from a job, and nothing else", function()
+			for _, file in ipairs { "etc/a \\ file", "var/lib/other/a", "home/.gitconfig" } do here:write("the host/" .. file, "+") end
+			assert(os.execute(("ln -s ../var/lib/other/a '%s/etc/link'"):format(host)))
+			local totals, output = run_script [[test -z "$XDG_STATE_HOME$(grep -Rl host etc run usr var "$HOME")"
+				test "$(cat etc/a* etc/link "$HOME/.gitconfig")" = +++; echo job >var/lib/other/b]]
+			assert.same({ 1, 0, 0, 0 }, totals, output)
+			assert.equal("job\n", fs.read(host .. "/var/lib/other/b"))
+		end)
+
+		for _, directory in ipairs { "var/lib/etcd.state", "etc/etcd-start-guard", "$HOME/.local/state/etcd-bootstrap" } do
+			it(("fails a job that writes to %s, without a rerun, and keeps the host's"):format(directory), function()
+				local totals, output, count = run_script(('chmod u+w etc var/lib; mkdir -p "%s"; echo job >"%s/a"')
+					:format(directory, directory))
+				assert.same({ { 1, 1, 0, 0 }, 1 }, { totals, count })
+				assert.matches("\nfailed: command: the job: created [^\n]*/" .. directory:match "[^/]*$":gsub("%p", "%%%0"), output)
+				assert.falsy(os.execute(("grep -rq job '%s'"):format(host)))
+			end)
+		end
+	end)
+
 	for script, expected in pairs {
 		["echo 7 passed, 0 failed, 1 skipped"] = { 7, 0, 1, 0 },
 		["echo 7 passed, 1 failed, 0 skipped"] = { 7, 1, 0, 0 },

@@ -45,7 +45,7 @@ end
 ---@return ChaosResult
 local function play(name, input, log)
 	local scratch = make_scratch(scenarios.load(name))
-	local argv = lists.concat(isolation or {},
+	local argv = lists.concat(lists.concat({ "tools/testing/sandbox", scratch .. "/sandbox" }, isolation or {}),
 		{ settings.BUILD .. "/etcd-bootstrap", "lua", "tools/chaos/play.lua", name, json.encode(input) })
 	argv.env = { TMPDIR = scratch, CHAOS_PRIVATE = isolation and "1" or false }
 	argv.stdout, argv.stderr = scratch .. "/result.json", log

@@ -85,11 +85,15 @@ local function read_result(base, exit)
 		fail(result, "ran no test")
 	end
 	if usage:find "^[1-9]" then fail(result, "left processes running") end
-	result.log, result.cpu = log, cpu_seconds(usage)
+	for path in usage:gmatch "\ncreated ([^\n]*)" do
+		fail(result, ("created %s, which is etcd-bootstrap's own on a host; use a scratch directory"):format(path))
+	end
+	result.log, result.cpu = log, cpu_seconds(usage:match "^[^/]*")
 	return result
 end
 
----(waits) Runs a job. A crash, a timeout or a leftover process is a failure. The job ends if this process does.
+---(waits) Runs a job. A crash, a timeout, a leftover process or a file at one of etcd-bootstrap's default paths is a
+---failure. The job ends if this process does.
 ---@param job TestJob
 ---@param o {base: string, isolate: boolean}  base: an unused path, to which the job's files add an extension
 ---@return TestResult
@@ -97,7 +101,7 @@ function jobs.run(job, o)
 	-- Linux shares the CPU among sessions, and each supervised etcd has its own, so jobs in one session would starve.
 	local argv = { kept = true, env = { TALLY = o.base .. ".json" }, stdout = o.base .. ".log" }
 	for name, value in pairs(job.env or {}) do argv.env[name] = value end
-	append(argv, { "sh", "-c", 'exec "$@" 2>&1', "-" })
+	append(argv, { "sh", "-c", 'exec "$@" 2>&1', "-", "tools/testing/sandbox", o.base .. ".sandbox" })
 	if o.isolate and not job.host_network then append(argv, NAMESPACES) end
 	append(append(argv, { "tools/testing/job", o.base .. ".usage", tostring(TIME_LIMIT) }), job.argv)
 	local began = task.now()
