@@ -139,7 +139,7 @@ end
 
 local function needs_database(wal, snap)
 	local segments = wal_files.segments(fs.list(wal) or {})
-	return segments[1] and wal_files.needs_database(wal, segments, snap)
+	return segments[1] and wal_files.needs_database(wal_files.files(wal, segments), snap)
 end
 
 ---@param config Config

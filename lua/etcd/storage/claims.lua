@@ -143,7 +143,7 @@ claims.renew = promise
 -- -> true | nil, message, code
 function claims.move_claim(place)
 	if not place.path then return true end
-	if (datadir.segments(place) or {})[1] and fs.stat(place.claim) then return remove(place.claim) end
+	if fs.stat(place.claim) and (datadir.segments(place) or {})[1] then return remove(place.claim) end
 	if not fs.stat(place.earlier) then return true end
 	local dir = datadir.read(place)
 	if dir.state == "unknown" then return nil, dir.why, "io" end

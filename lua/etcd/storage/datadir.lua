@@ -167,9 +167,10 @@ end
 
 -- Whether etcd was killed before it had saved anything in this log.  Where the log held more, and was cut short, the
 -- database shows it; so there must be one.
-local function unsaved(place, names)
+local function unsaved(place, files)
+	if files.names[2] or not wal.unsaved(files) then return false end
 	local database = fs.stat(place.database)
-	if not database or database.size == 0 or names[2] or not wal.unsaved(place.wal, names) then return false end
+	if not database or database.size == 0 then return false end
 	local used, why = remains(place, true, true)
 	return not used and not why
 end
@@ -215,26 +216,26 @@ local function only_restored(place, dir, names, log)
 end
 
 -- Returns whether this is the WAL of a member that has received neither an entry nor a snapshot.
-local function received_nothing(place, dir, names)
-	if names[2] or dir.applied ~= 0 or not wal.has_no_entries(place.wal, names) then return false end
+local function received_nothing(place, dir, files)
+	if files.names[2] or dir.applied ~= 0 or not wal.has_no_entries(files) then return false end
 	return not tables.any(fs.list(place.snap) or {}, function(name) return name:find "%.snap" end)
 end
 
 -- etcd would start, and serve only the keys that are in the WAL. Without a database, nothing shows that a full segment
 -- was the last one.
-local function lost_database(place, names, index)
-	if index ~= 0 or wal.is_locked(place.wal, names) then return nil end
-	local cut = db.is_absent(place.database) and wal.missing_end(place.wal, names, math.maxinteger)
+local function lost_database(place, files, index)
+	if index ~= 0 or wal.is_locked(place.wal, files.names) then return nil end
+	local cut = db.is_absent(place.database) and wal.missing_end(files, math.maxinteger)
 	if cut then return ("%s, and so is the database %s"):format(cut, place.database) end
-	local lost = wal.needs_database(place.wal, names, place.snap) and not db.written(place.database)
+	local lost = wal.needs_database(files, place.snap) and not db.written(place.database)
 	return lost and ("the database %s is missing or empty, and the WAL lacks the keys that came from a restore, a "
 		.. "recovery or the leader's snapshot"):format(place.database) or nil
 end
 
 -- Without this file, etcd before 3.7 takes its WAL for the whole history.
 ---@return "leader"|"restore"|nil  where the snapshot came from
-local function lost_snapshot(place, names)
-	local base, from_leader = wal.base(place.wal, names)
+local function lost_snapshot(place, files)
+	local base, from_leader = wal.base(files)
 	if not base or (wal.newest_snapshot(place.snap) or base) >= base then return nil end
 	local version = db.cluster_version(place.database)
 	if version and etcd_version.at_least(version, "3.7.0") then return nil end
@@ -242,17 +243,17 @@ local function lost_snapshot(place, names)
 end
 
 -- Such a database has the WAL's index, so a recovery would take it for complete. It has no cluster version.
-local function rebuilt_database(place, names, index)
-	local rebuilt = (index or 0) > 0 and not db.cluster_version(place.database) and lost_snapshot(place, names)
+local function rebuilt_database(place, files, index)
+	local rebuilt = (index or 0) > 0 and lost_snapshot(place, files) and not db.cluster_version(place.database)
 	return rebuilt and ("etcd has rebuilt the database %s from a WAL that lacks the keys from a restore, a recovery or "
 		.. "the leader's snapshot"):format(place.database) or nil
 end
 
 -- Returns why a member whose database is usable must not start.
-local function incomplete(place, dir, names)
-	local missing = wal.missing_end(place.wal, names, dir.applied)
+local function incomplete(place, dir, files)
+	local missing = wal.missing_end(files, dir.applied)
 	if missing then return missing .. ", so etcd would vote without writes that it has acknowledged" end
-	return (dir.applied or 0) > 0 and lost_snapshot(place, names) == "leader"
+	return (dir.applied or 0) > 0 and lost_snapshot(place, files) == "leader"
 		and ("a .snap file in %s is missing or empty, so etcd would crash"):format(place.snap)
 end
 
@@ -263,23 +264,24 @@ local function applied_term(place)
 end
 
 local function look_at_log(place, dir, names, last)
-	local damage = idle(place)
-		and (wal.damage(place.wal, names, place.snap, dir.applied) or lost_database(place, names, dir.applied)
-			or rebuilt_database(place, names, dir.applied))
+	local was_idle = idle(place)
+	local files = wal.files(place.wal, names)
+	local damage = was_idle and (wal.damage(files, place.snap, dir.applied) or lost_database(place, files, dir.applied)
+		or rebuilt_database(place, files, dir.applied))
 	if damage and idle(place) then return "damaged", damage end
 	local log, why, code = wal.read(place.wal, names)
 	if not log then return code and "unknown" or "damaged", why end
-	dir.claim = not dir.locked and unsaved(place, names) and promised(log, last) or nil
+	dir.claim = not dir.locked and unsaved(place, files) and promised(log, last) or nil
 	log.unused = log.unused or dir.claim ~= nil or only_restored(place, dir, names, log)
 	local list = log.unused and founding_list(log, last) or nil
-	dir.blank = not list and received_nothing(place, dir, names) or nil
+	dir.blank = not list and received_nothing(place, dir, files) or nil
 	if dir.blank then -- the members that it joined take the place of the initial members
 		log.unused, list = true, last and last.cluster_id == log.cluster_id and last.initial_cluster or nil
 	end
 	dir.cluster_id, dir.member_id = log.cluster_id, log.member_id
 	dir.unused, dir.founders = list ~= nil and not dir.locked, list or log.founders
 	dir.used = not log.unused or nil
-	dir.incomplete = not dir.locked and incomplete(place, dir, names) or nil
+	dir.incomplete = not dir.locked and incomplete(place, dir, files) or nil
 	dir.applied_term = dir.incomplete and applied_term(place)
 	return "member", ""
 end
@@ -363,9 +365,9 @@ local function look(place, dir, last)
 end
 
 -- Such a member has every key, but as the leader it would send its entries in place of a snapshot.
-local function unfit_to_lead(place, names)
-	return wal.newest_snapshot(place.snap) == 0 and db.cluster_version(place.database)
-		and lost_snapshot(place, names) == "restore"
+local function unfit_to_lead(place, files)
+	return wal.newest_snapshot(place.snap) == 0 and lost_snapshot(place, files) == "restore"
+		and db.cluster_version(place.database)
 		and ("the .snap files in %s are missing or empty, so a member that joins under this one may lack the restored keys. "
 			.. 'Before any member joins or is repaired, restart this one once with ETCD_SNAPSHOT_COUNT = "1" in the policy key '
 			.. "`etcd.extra`, and then without it"):format(place.snap) or nil
@@ -375,13 +377,13 @@ end
 function datadir.doubt(place)
 	local names = datadir.segments(place)
 	if not names or not names[1] then return nil end
-	local unbegun = wal.unbegun(place.wal, names)
-	if unbegun and wal.missing_end(place.wal, names, applied(place)) then return nil end -- no power failure did that
-	local doubt = unbegun or unfit_to_lead(place, names)
-	if doubt or not idle(place) then return doubt end
-	local known = applied(place)
-	local last = known and wal.ahead(place.wal, names, place.snap, known)
-	if not last or lost_database(place, names, known) then return nil end
+	local was_idle, known = idle(place), applied(place)
+	local files, unbegun = wal.files(place.wal, names), wal.unbegun(place.wal, names)
+	if unbegun and wal.missing_end(files, known) then return nil end -- no power failure did that
+	local doubt = unbegun or unfit_to_lead(place, files)
+	if doubt or not was_idle then return doubt end
+	local last = known and wal.ahead(files, place.snap, known)
+	if not last or lost_database(place, files, known) then return nil end
 	return ("the database %s is older than the WAL's snapshot at entry %d. etcd 3.7 cannot start on it, and older "
 		.. "versions may fail too. If etcd fails and the other members have quorum, move %s/member%s away to rejoin")
 		:format(place.database, last, place.path, place.wal_dir and " and " .. place.wal_dir or "")
@@ -389,8 +391,8 @@ end
 
 -- The last entry of the log that an etcd 3.MINOR cannot read when it starts on it -> its index | nil
 function datadir.unreadable(place, minor)
-	local names = datadir.segments(place)
-	return names and names[1] and wal.unreadable(place.wal, names, place.snap, minor) or nil
+	local names = minor >= 6 and datadir.segments(place)
+	return names and names[1] and wal.unreadable(wal.files(place.wal, names), place.snap, minor) or nil
 end
 
 -- (waits) Why etcd 3.MINOR must not start on this data, although it could read the log -> message | nil

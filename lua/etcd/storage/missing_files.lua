@@ -26,13 +26,12 @@ local REREAD_AFTER = 60 -- seconds
 
 ---@return DataFiles?
 local function list(place)
-	local names, segments = wal.segments(fs.list(place.wal) or {}), {}
-	for _, name in ipairs(names) do
-		local used = wal.has_records(place.wal .. "/" .. name)
+	local all, segments, last = wal.files(place.wal, wal.segments(fs.list(place.wal) or {})), {}, nil
+	for i, name in ipairs(all.names) do
+		local used = wal.has_records(all, i)
 		if used == nil then return nil end
-		segments[#segments + 1] = used and name or nil
+		if used then segments[#segments + 1], last = name, all.stats[i] end
 	end
-	local last = segments[1] and fs.stat(place.wal .. "/" .. segments[#segments], { follow = true })
 	local snapshot = wal.newest_snapshot(place.snap)
 	if not last or not snapshot then return nil end
 	local exists, overflow = not database.is_absent(place.database), math.max(0, last.size - wal.SEGMENT_SIZE)
@@ -54,7 +53,7 @@ end
 -- Returns whether the member joined by the leader's snapshot. The first test spares reading the WAL.
 local function began_with_snapshot(place, segments)
 	return tables.find(core.records(place.wal .. "/" .. segments[1]), "snapshot", true)
-		and select(2, wal.base(place.wal, segments))
+		and select(2, wal.base(wal.files(place.wal, segments)))
 end
 
 local function missing_start(place, files, version)
@@ -84,13 +83,19 @@ local function missing_database(place, files, version)
 	if files.database then return nil end
 	local by_record = files.snapshot == 0 and version and etcd_version.at_least(version, "3.7.0")
 	local rebuilds = (by_record and recorded_snapshot(place, files.segments) or files.snapshot) == 0
-	if rebuilds and not wal.base(place.wal, files.segments) then return nil end
+	if rebuilds and not wal.base(wal.files(place.wal, files.segments)) then return nil end
 	return ("the database %s does not exist or is empty"):format(place.database), true
+end
+
+local function missing_end(place, files)
+	if files.overflow == 0 then return nil end
+	local applied = database.applied(place.database)
+	return wal.missing_end(wal.files(place.wal, files.segments), applied)
 end
 
 local function examine(place, files, version)
 	local message = missing_start(place, files, version) or missing_middle(place, files, version)
-		or files.overflow > 0 and wal.missing_end(place.wal, files.segments, (database.applied(place.database)))
+		or missing_end(place, files)
 	if message then return message end
 	return missing_database(place, files, version)
 end

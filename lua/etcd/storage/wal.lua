@@ -112,12 +112,26 @@ end
 
 local sounded = {} -- a log that has not changed since is not read again
 
+---@class WalFiles  The segments at one moment. Take them again after a wait, and after reading the database.
+---@field dir string
+---@field names string[]
+---@field stats table[]  of each segment; an empty table if it cannot be examined
+
+---Examines each segment once, for any number of the questions below. No records are read yet.
+---@param dir string
+---@param names string[]
+---@return WalFiles
+function wal.files(dir, names)
+	local stats = {}
+	for i, name in ipairs(names) do stats[i] = fs.stat(dir .. "/" .. name, { follow = true }) or {} end
+	return { dir = dir, names = names, stats = stats }
+end
+
 -- The paths of these segments, and a text that is another when a path or the content is.
-local function fingerprint(dir, names, first)
+local function fingerprint(files, first, last)
 	local paths, marks = {}, {}
-	for i = first, #names do
-		local path = dir .. "/" .. names[i]
-		local stat = fs.stat(path, { follow = true }) or {}
+	for i = first, last or #files.names do
+		local path, stat = files.dir .. "/" .. files.names[i], files.stats[i]
 		table.insert(paths, path)
 		table.insert(marks, ("%s %s %s %s"):format(path, stat.inode, stat.size, stat.mtime))
 	end
@@ -125,10 +139,10 @@ local function fingerprint(dir, names, first)
 end
 
 -- How far the segments from the first-th on are sound, and what they say -> Sound with its path | nil, message
-local function read_from(dir, names, first)
-	local paths, mark = fingerprint(dir, names, first)
+local function read_from(files, first, last)
+	local paths, mark = fingerprint(files, first, last)
 	if sounded[first] == nil or sounded[first].mark ~= mark then
-		if sounded.dir ~= dir then sounded = { dir = dir } end
+		if sounded.dir ~= files.dir then sounded = { dir = files.dir } end
 		local sound, why = core.sound(paths)
 		if not sound then return nil, why end
 		sound.path, sound.mark = paths[sound.segment], mark
@@ -174,7 +188,7 @@ local verified -- the fingerprint of the last snapshot file that was valid
 
 -- Returns whether etcd can load a snapshot file, which is {crc, data}; nil if it cannot be read.
 local function loads(snap_dir, snapshot)
-	local paths, mark = fingerprint(snap_dir, { snapshot .. ".snap" }, 1)
+	local paths, mark = fingerprint(wal.files(snap_dir, { snapshot .. ".snap" }), 1)
 	if mark == verified then return true end
 	local text = fs.read(paths[1], SNAPSHOT)
 	if not text then return nil end
@@ -215,19 +229,23 @@ local function in_order(names, first)
 	return true
 end
 
--- Where in a sound log each version of etcd begins, by the index of the snapshot that it finds: 3.7 by the
--- log's last snapshot, those before by the newest file of one of the log's.
-local function beginnings(sound, snap_dir)
+-- Returns the index of the log's last committed snapshot, where etcd 3.7 begins, and the set of all such snapshots.
+local function committed_snapshots(sound)
 	local known, last = {}, 0
 	for _, snapshot in ipairs(sound.snapshots) do
 		if not math.ult(sound.committed or 0, index_of(snapshot)) then
 			known[snapshot], last = true, index_of(snapshot)
 		end
 	end
+	return last, known
+end
+
+-- Returns the index of the newest of these snapshots that has a valid file, where etcd before 3.7 begins.
+local function newest_saved(known, snap_dir)
 	for _, snapshot in ipairs((snapshot_files(snap_dir))) do
-		if known[snapshot] and loads(snap_dir, snapshot) then return last, index_of(snapshot) end
+		if known[snapshot] and loads(snap_dir, snapshot) then return index_of(snapshot) end
 	end
-	return last, 0
+	return 0
 end
 
 local function told(sound)
@@ -235,7 +253,8 @@ local function told(sound)
 end
 
 -- Why no etcd starts on the log after entry `index` -> message | nil: one does, or it is not certain
-local function flaw(dir, names, index)
+local function flaw(files, index)
+	local dir, names = files.dir, files.names
 	local first = wal.segment_of(names, index)
 	if not first then
 		return ("%s: the WAL segment with entry %d is missing"):format(dir, index + 1)
@@ -243,7 +262,7 @@ local function flaw(dir, names, index)
 	if not in_order(names, first) then
 		return ("%s: a .wal file is missing (the WAL segment numbers have a gap)"):format(dir)
 	end
-	local sound = read_from(dir, names, first)
+	local sound = read_from(files, first)
 	if not sound then return nil end
 	if sound.why then return told(sound) end
 	if not sound.metadata then
@@ -260,33 +279,31 @@ end
 -- Why no etcd starts on a log that no etcd has open -> message | nil: one does, or it is not certain
 -- applied: how far the database beside it goes, 0 where there is none, nil where that is not known.  etcd 3.7 begins at
 -- the log's last snapshot only with a database that goes as far.
-function wal.damage(dir, names, snap_dir, applied)
-	for _, name in ipairs(names) do
-		local stat = fs.stat(dir .. "/" .. name, { follow = true })
-		local other = stat and stat.type ~= "file"
-		if other then return ("%s/%s is not a regular file"):format(dir, name) end
+function wal.damage(files, snap_dir, applied)
+	for i, stat in ipairs(files.stats) do
+		local other = stat.type and stat.type ~= "file"
+		if other then return ("%s/%s is not a regular file"):format(files.dir, files.names[i]) end
 	end
-	local sound = read_from(dir, names, 1)
+	local sound = read_from(files, 1)
 	if not sound then return nil end
 	if not sound.why then
-		local last, newest = beginnings(sound, snap_dir)
+		local last, known = committed_snapshots(sound)
 		local begins = not applied or has_state(snap_dir, applied, last)
-		return (not begins or flaw(dir, names, last)) and flaw(dir, names, newest)
+		return (not begins or flaw(files, last)) and flaw(files, newest_saved(known, snap_dir))
 	end
 	-- etcd before 3.4.8 did not read the segments before its newest snapshot.
 	local needless = snapshot_files(snap_dir)[1]
-	local first = needless and wal.segment_of(names, index_of(needless)) or 1
-	return first == 1 and told(sound) or flaw(dir, names, index_of(needless))
+	local first = needless and wal.segment_of(files.names, index_of(needless)) or 1
+	return first == 1 and told(sound) or flaw(files, index_of(needless))
 end
 
 ---Returns the index of the last snapshot that came from a restore or from the leader. The entries of the WAL cannot
 ---rebuild its keys. Returns nil if there is none, or the WAL cannot be read.
----@param dir string
----@param names string[]
+---@param files WalFiles
 ---@return integer?
 ---@return boolean? from_leader  it has left a gap in the entries, unlike a restore's
-function wal.base(dir, names)
-	local sound = read_from(dir, names, 1) or {}
+function wal.base(files)
+	local sound = read_from(files, 1) or {}
 	return sound.base, sound.base and sound.base ~= sound.restored
 end
 
@@ -299,21 +316,21 @@ function wal.is_locked(dir, names)
 end
 
 ---Returns whether etcd needs keys that neither its WAL nor a pending snapshot from the leader has.
----@param dir string
----@param names string[]
+---@param files WalFiles
 ---@param snap_dir string
 ---@return boolean
-function wal.needs_database(dir, names, snap_dir)
-	local base = wal.base(dir, names)
+function wal.needs_database(files, snap_dir)
+	local base = wal.base(files)
 	return base and not has_state(snap_dir, 0, base) or false
 end
 
 ---Returns whether a segment begins with a record, or nil if it cannot be read. A truncated file begins with a hole once
 ---etcd has written to it again.
----@param path string
+---@param files WalFiles
+---@param i integer
 ---@return boolean?
-function wal.has_records(path)
-	local file <close> = (fs.stat(path, { follow = true }) or {}).type == "file" and privilege.open(path) or nil
+function wal.has_records(files, i)
+	local file <close> = files.stats[i].type == "file" and privilege.open(files.dir .. "/" .. files.names[i]) or nil
 	if not file then return nil end
 	local frame, failure = file:read(8)
 	if not failure then return (frame or ""):find "[^\0]" ~= nil end
@@ -321,55 +338,52 @@ end
 
 ---Returns a message if the last segment was deleted or emptied. That takes two signs, as intact data can show either:
 ---the last segment is full while etcd cuts it, and the database is beyond the WAL while a follower catches up.
----@param dir string
----@param names string[]
----@param applied integer?  the index of the database, read before this call
+---@param files WalFiles
+---@param applied integer?  the index of the database, read before `files`
 ---@return string?
-function wal.missing_end(dir, names, applied)
-	local last = #names
-	while last > 1 and wal.has_records(dir .. "/" .. names[last]) == false do last = last - 1 end
-	local size = (fs.stat(dir .. "/" .. names[last], { follow = true }) or {}).size or 0
-	local segment = applied and size > wal.SEGMENT_SIZE and read_from(dir, table.move(names, 1, last, 1, {}), last)
+function wal.missing_end(files, applied)
+	local last = #files.names
+	while last > 1 and wal.has_records(files, last) == false do last = last - 1 end
+	local size = files.stats[last].size or 0
+	local segment = applied and size > wal.SEGMENT_SIZE and read_from(files, last, last)
 	if not segment or segment.why or segment.offset ~= size then return nil end
 	local snapshot = segment.snapshots[#segment.snapshots]
 	if applied <= math.max(segment.index or 0, snapshot and index_of(snapshot) or 0) then return nil end
-	return ("the WAL segment after %s/%s is missing or empty"):format(dir, names[last])
+	return ("the WAL segment after %s/%s is missing or empty"):format(files.dir, files.names[last])
 end
 
 -- Whether nothing was ever saved in this log but whose it is.  With its first entries, the founders' in term 1, and
 -- before each vote, etcd saves its state: without one it has promised nothing to anybody, and applies no entry.
-function wal.unsaved(dir, names)
-	local sound = read_from(dir, names, 1)
+function wal.unsaved(files)
+	local sound = read_from(files, 1)
 	return sound ~= nil and not sound.why and not sound.committed and (sound.term or 1) == 1
 end
 
 ---Returns whether the WAL is intact, and has no entry and no snapshot. It may hold a vote.
----@param dir string
----@param names string[]
+---@param files WalFiles
 ---@return boolean
-function wal.has_no_entries(dir, names)
-	local sound = read_from(dir, names, 1)
+function wal.has_no_entries(files)
+	local sound = read_from(files, 1)
 	return sound ~= nil and not sound.why and not sound.index and (sound.committed or 0) == 0
 end
 
 -- The log's last snapshot, where the database does not go as far -> its index | nil
 ---@param applied integer  as of wal.damage
 ---@return integer?
-function wal.ahead(dir, names, snap_dir, applied)
-	local sound = read_from(dir, names, 1)
-	local last = sound and not sound.why and beginnings(sound, snap_dir) or 0
+function wal.ahead(files, snap_dir, applied)
+	local sound = read_from(files, 1)
+	local last = sound and not sound.why and committed_snapshots(sound) or 0
 	return not has_state(snap_dir, applied, last) and last or nil
 end
 
 -- The last entry that an etcd 3.MINOR would have to read when it starts here, and cannot, since it is a request of the
 -- second API -> its index | nil: there is none
----@param minor integer
+---@param minor integer  6 or higher
 ---@return integer?
-function wal.unreadable(dir, names, snap_dir, minor)
-	if minor < 6 then return nil end
+function wal.unreadable(files, snap_dir, minor)
 	local newest = snapshot_files(snap_dir)[1]
 	local from = newest and index_of(newest) or 0
-	local sound = read_from(dir, names, wal.segment_of(names, from) or 1)
+	local sound = read_from(files, wal.segment_of(files.names, from) or 1)
 	local entry = sound and (minor == 6 and sound.v2_asked or minor > 6 and sound.v2)
 	return entry and entry > from and entry or nil
 end
@@ -411,9 +425,9 @@ end
 -- What stands behind its sound part, etcd throws away as it starts.  Where an older segment is not sound,
 -- the newer ones are asked by themselves.
 function wal.extent(dir, names)
-	local found = {}
+	local files, found = wal.files(dir, names), {}
 	for first = 1, #names do
-		local sound, why = read_from(dir, names, first)
+		local sound, why = read_from(files, first)
 		if not sound then return nil, why end
 		for _, key in ipairs { "term", "index", "committed" } do found[key] = sound[key] or found[key] end
 		for _, snapshot in ipairs(sound.snapshots) do extend_to(found, snapshot) end
