@@ -22,6 +22,19 @@ local function fingerprint()
 	return sh "find private public -printf '%p %i %u %m %s %T@\\n' | sort"
 end
 
+local READ = [[
+	for _, path in ipairs(arg) do
+		local text, _, code = require "core.fs".read(path)
+		io.write(text and "ok" or code, " ")
+	end]]
+
+-- Runs a script in which `try PATH...` prints the outcome of each read.
+local function outcomes(wrapper, script)
+	assert(fs.write(here:path "read.lua", READ))
+	assert(fs.write(here:path "script", 'try() { ./binary lua read.lua "$@"; }\n' .. script))
+	return sh(("cp /proc/%s/exe binary; %s sh -e script"):format(fs.realpath "/proc/self":match "%d+", wrapper))
+end
+
 local function pick(list)
 	return list[math.random(#list)]
 end
@@ -37,9 +50,11 @@ local function plant_links()
 		local at = below(pick { "home", "home", "volume", "shared" }, math.random(2))
 		local start = pick { here.dir, here.dir, "..", "../..", here.dir .. "/home/..", "/proc/self/root" .. here.dir }
 		local target = below(start .. pick { "/private", "/public", "/volume", "/shared", "/home" }, math.random(0, 2))
+		if math.random(4) == 1 then target = pick { "", "./", "../home/" } .. pick { ".", "..", "key", table.unpack(NAMES) } end
 		commands[i] = math.random(4) == 1 and "mkdir " .. at or ("ln -s %s%s %s"):format(target, pick { "", "", "/" }, at)
 	end
-	sh(("rm -rf home/* volume/* shared/*; USER sh -c '%s; true'"):format(table.concat(commands, "; ")))
+	sh(("rm -rf home/* volume/* shared/*; (umask 77; echo key >home/key); USER sh -c '%s; true'")
+		:format(table.concat(commands, "; ")))
 end
 
 local OPERATIONS = {
@@ -92,7 +107,7 @@ describe("root in another user's directory", function()
 
 	root_it("is not misled by a directory that becomes a link meanwhile", function()
 		sh "USER mkdir home/dir; USER ln -s ../private home/link"
-		local before, outcomes = fingerprint(), {}
+		local before, counts = fingerprint(), {}
 		local swapper <close> = assert(proc.spawn { function()
 			while true do
 				for _, name in ipairs { "dir", "link" } do
@@ -103,8 +118,8 @@ describe("root in another user's directory", function()
 		end })
 		for _ = 1, 20000 do
 			local _, _, code = fs.write(here:path "home/a/b", "x")
-			outcomes[code or "ok"] = (outcomes[code or "ok"] or 0) + 1
-			if math.min(outcomes.ok or 0, outcomes.denied or 0) >= 200 then break end
+			counts[code or "ok"] = (counts[code or "ok"] or 0) + 1
+			if math.min(counts.ok or 0, counts.denied or 0) >= 200 then break end
 		end
 		swapper:kill "KILL"
 		swapper:wait()
@@ -168,20 +183,99 @@ describe("root in another user's directory", function()
 	end)
 end)
 
+describe("root at another user's link to something beside it", function()
+	local KEYS = "umask 77; echo key >home/key; mkdir home/dir; echo key >home/dir/key; echo key >volume/key; "
+
+	root_it("reads and replaces a file, however the link spells it", function()
+		sh(KEYS .. "USER ln -s key home/latest")
+		for _, target in ipairs { "key", "./key", "../home/key", "$PWD/home/key", "latest" } do
+			sh(("USER ln -sfn %s home/link"):format(target))
+			assert(fs.write(here:path "home/link", target, { mode = "0600", owner = "0" }))
+			assert.same({ target, target }, { fs.read(here:path "home/key"), (fs.read(here:path "home/link")) })
+			assert.equal(4001, select(2, fs.read(here:path "home/link", 99, { author = true })).uid)
+		end
+	end)
+
+	root_it("reads a file after a rotation, also without capabilities to change its user", function()
+		sh(KEYS .. "ln -s key home/new; mv home/new home/link; touch -h home/link; USER ln -s key home/users")
+		assert.equal("ok ok ", outcomes("setpriv --bounding-set=-setuid,-setgid", "try home/link home/users"))
+	end)
+
+	root_it("has only that user's rights for whatever the user could not rename to the link", function()
+		sh(KEYS .. "echo key >key; echo key >shared/key; chmod +t shared; USER ln -s ../private/b home/out")
+		for _, case in ipairs {
+			{ "out" }, { "dir/key" }, { "dir", "/key" }, { "../volume/key" }, { "..", "/key" }, { ".", "/../key" },
+			{ "key", in_dir = "shared" },
+		} do
+			local link = (case.in_dir or "home") .. "/link"
+			sh(("USER ln -sfn %s %s"):format(case[1], link))
+			assert.equal("denied", select(3, fs.read(here:path(link .. (case[2] or "")))), case[1])
+		end
+	end)
+
+	root_it("does not write in place through a hard link", function()
+		sh "ln private/b home/key; USER ln -s key home/link"
+		assert.equal("denied", select(3, privilege.open(here:path "home/link", "r+")))
+	end)
+
+	root_it("does not read a mount point", function()
+		if not os.execute "unshare -m true 2>/dev/null" then pending "needs a mount namespace" end
+		sh(KEYS .. "USER ln -s key home/link")
+		assert.equal("ok denied ", outcomes("unshare -m", "try home/link; mount --bind private/b home/key; chmod 600 home/key; try home/link"))
+	end)
+
+	root_it("does not read a file that chattr holds in place", function()
+		sh(KEYS .. "USER ln -s key home/link")
+		for _, change in ipairs { "i home/key", "a home/key", "a home" } do
+			if sh(("chattr +%s && echo changed || true"):format(change)) == "" then return end -- not on every tmpfs
+			local code = select(3, fs.read(here:path "home/link"))
+			sh("chattr -" .. change)
+			assert.equal("denied", code, change)
+		end
+	end)
+
+	root_it("is not misled by a file that becomes a link meanwhile", function()
+		sh(KEYS .. "chmod 600 private/b; USER ln -s ../private/b home/out; USER ln -s a home/link")
+		local swapper <close> = assert(proc.spawn { function()
+			while true do
+				for _, name in ipairs { "key", "out" } do
+					os.rename(here:path "home/" .. name, here:path "home/a")
+					os.rename(here:path "home/a", here:path "home/" .. name)
+				end
+			end
+		end })
+		local seen = {}
+		for i = 1, 50000 do
+			local text, _, code = fs.read(here:path "home/link")
+			seen[text or code] = true
+			if i >= 5000 and seen["key\n"] and seen.denied then break end
+		end
+		swapper:kill "KILL"
+		swapper:wait()
+		assert.same({ true, true }, { seen["key\n"], seen.denied, seen["SECRET\n"] })
+	end)
+end)
+
+describe("root behind another user's link to a directory with an ACL", function()
+	root_it("keeps its rights exactly if that user has full access", function()
+		sh "mkdir acl; (umask 77; echo key >acl/key); USER ln -s ../acl home/data"
+		local seen = {}
+		math.randomseed(1)
+		for _ = 1, 60 do
+			local acl = { "u::rwx", "g::" .. pick { "rwx", "r-x" }, "o::" .. pick { "rwx", "r-x", "---" } }
+			for _, name in ipairs { "u:4001", "u:4002", "g:4001", "g:4002", "m:" } do
+				if math.random(2) == 1 then table.insert(acl, name .. ":" .. pick { "rwx", "rwx", "r-x", "rw-" }) end
+			end
+			local setup = ("chgrp %d acl; setfacl --set %s acl"):format(pick { 0, 4001 }, table.concat(acl, ","))
+			local controls = sh(setup .. "; USER mv acl/key acl/moved && mv acl/moved acl/key && echo yes || true") ~= ""
+			assert.equal(controls, fs.read(here:path "home/data/key") ~= nil, setup)
+			seen[controls] = true
+		end
+		assert.same({ [true] = true, [false] = true }, seen)
+	end)
+end)
+
 describe("root and /proc", function()
-	local READ = [=[
-		for _, path in ipairs(arg) do
-			local text, _, code = require "core.fs".read(path)
-			io.write(text and "ok" or code, " ")
-		end]=]
-
-	-- Runs a script in which `try PATH...` prints the outcome of each read.
-	local function outcomes(wrapper, script)
-		assert(fs.write(here:path "read.lua", READ))
-		assert(fs.write(here:path "script", 'try() { ./binary lua read.lua "$@"; }\n' .. script))
-		return sh(("cp /proc/%s/exe binary; %s sh -e script"):format(fs.realpath "/proc/self":match "%d+", wrapper))
-	end
-
 	root_it("reads its own process in a user namespace, but nothing on the word of an unmapped user", function()
 		if not os.execute(AS_USER .. "unshare -rm true 2>/dev/null") then pending "needs a user namespace" end
 		sh [[USER sh -c 'echo x >home/file; chmod 600 home/file'; mkdir proc; ln -s ../home/file proc/self

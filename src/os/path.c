@@ -3,8 +3,9 @@
  * Invariant: a link that another user can change gives root no access that this user lacks.
  *
  * Root takes that user's rights at such a link.  It gets its own back only in a directory that the
- * user controls, because the link could as well have been that directory.  Each directory that
- * another user can replace is held open, so the result cannot be redirected afterwards.
+ * user controls, or at a file beside the link that the user can rename, because the link could as
+ * well have been that directory or file.  Each directory that another user can replace is held
+ * open, so the result cannot be redirected afterwards.
  * SPDX-License-Identifier: MIT
  */
 #include "os/path.h"
@@ -14,6 +15,7 @@
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
@@ -31,9 +33,16 @@ struct walk {
 	size_t own;          /* how many bytes at its end the actor has not written */
 	size_t entry;        /* where the current component begins in path->name */
 	struct stat parent;  /* the directory that holds this component */
+	struct stat origin;  /* the directory of the actor's link, if that was the last component */
 	struct credentials actor;
 	int links;
 	bool root, done;
+};
+
+/* Linux's struct statx, which not every libc has. */
+struct extended_stat {
+	uint32_t mask, block_size;
+	uint64_t attributes, before[8], btime[2], ctime[2], after[18];
 };
 
 static char explanation[NAME_MAX + 200];
@@ -80,19 +89,25 @@ static bool shift(struct walk *w)
 	return true;
 }
 
+static int open_current(const struct walk *w)
+{
+	char name[PATH_MAX];
+
+	snprintf(name, sizeof name, "%.*s.", (int)w->entry, w->path->name);
+	return openat(w->path->dir, name, O_PATH | O_CLOEXEC);
+}
+
 /* Return whether the current directory is in a proc file system, wherever that is mounted. */
 static bool in_proc(const struct walk *w)
 {
 	const struct path *p = w->path;
-	char name[PATH_MAX];
 	struct statfs fs;
 
 	if (major(w->parent.st_dev) != 0)
 		return false;
 	if (p->dir >= 0 && w->entry == 0)
 		return fstatfs(p->dir, &fs) == 0 && fs.f_type == PROC_MAGIC;
-	snprintf(name, sizeof name, "%.*s.", (int)w->entry, p->name);
-	int fd = openat(p->dir, name, O_PATH | O_CLOEXEC);
+	int fd = open_current(w);
 	bool found = fd >= 0 && fstatfs(fd, &fs) == 0 && fs.f_type == PROC_MAGIC;
 	close_fd(&fd);
 	return found;
@@ -113,18 +128,62 @@ static struct user holder_of(const struct walk *w, const struct stat *entry)
 	return user_writer(dir);
 }
 
+static bool stat_extended(int fd, unsigned wanted, struct extended_stat *st)
+{
+	return syscall(SYS_statx, fd, "", AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW, wanted, st) == 0 &&
+	       (st->mask & wanted) == wanted;
+}
+
 /* Return whether a file was never renamed, linked or otherwise changed.  Its mtime would not show
- * that, since anyone can touch a link.  Not every libc has statx. */
+ * that, since anyone can touch a link. */
 static bool is_untouched(int fd)
 {
 	const unsigned wanted = 0x880; /* STATX_CTIME | STATX_BTIME */
-	struct {
-		uint32_t mask, before[19];
-		uint64_t btime[2], ctime[2], after[18];
-	} st = { 0 };
+	struct extended_stat st = { 0 };
 
-	return syscall(SYS_statx, fd, "", AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW, wanted, &st) == 0 &&
-	       (st.mask & wanted) == wanted && memcmp(st.btime, st.ctime, sizeof st.ctime) == 0;
+	return stat_extended(fd, wanted, &st) && memcmp(st.btime, st.ctime, sizeof st.ctime) == 0;
+}
+
+/* Return whether chattr forbids renaming a file, or the entries of a directory. */
+static bool is_frozen(int fd)
+{
+	const unsigned frozen = 0x30; /* STATX_ATTR_IMMUTABLE | STATX_ATTR_APPEND */
+	struct extended_stat st = { 0 };
+
+	return stat_extended(fd, 0, &st) && (st.attributes & frozen);
+}
+
+/* Return the ID of a file's mount, or -1.  A bind mount need not have another device, and statx
+ * reports the mount only since Linux 5.8. */
+static long mount_of(int fd)
+{
+	char name[40], text[256] = "";
+
+	snprintf(name, sizeof name, "/proc/self/fdinfo/%d", fd);
+	int info = open(name, O_RDONLY | O_CLOEXEC);
+	bool ok = info >= 0 && read(info, text, sizeof text - 1) > 0;
+	const char *line = ok ? strstr(text, "mnt_id:") : NULL;
+
+	close_fd(&info);
+	return line ? strtol(line + strlen("mnt_id:"), NULL, 10) : -1;
+}
+
+/* Return whether the actor could rename the current entry to the name of the link. */
+static bool could_replace_link(const struct walk *w)
+{
+	const struct path *p = w->path;
+
+	if (w->origin.st_uid != p->actor.uid || w->origin.st_dev != w->parent.st_dev ||
+	    w->origin.st_ino != w->parent.st_ino)
+		return false;
+	user_restore(); /* fdinfo is root's */
+	int dir = open_current(w), file = openat(p->dir, p->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	long mount = mount_of(dir);
+	bool could = mount >= 0 && mount == mount_of(file) && !is_frozen(dir) && !is_frozen(file);
+
+	close_fd(&dir);
+	close_fd(&file);
+	return could;
 }
 
 /* Return on whose word a link stands.  Nobody can forge a link of root's, but the owner of its
@@ -145,6 +204,7 @@ static bool act_as(struct walk *w, struct user user)
 	if (p->actor.uid)
 		return p->actor.uid == user.uid || stop(EACCES);
 	p->actor = user;
+	w->origin = *w->rest ? (struct stat){ 0 } : w->parent;
 	fit(explanation, sizeof explanation,
 	    " (the link \"%s\" can be changed by uid %u, so root follows it with that user's "
 	    "rights; check where it leads, and remove it unless you made it)",
@@ -153,6 +213,13 @@ static bool act_as(struct walk *w, struct user user)
 	/* Without CAP_SETUID, path_enter fails unless the link ends in a directory of the user. */
 	user_assume(&w->actor);
 	return true;
+}
+
+static void act_as_root(struct walk *w)
+{
+	user_restore();
+	w->path->actor.uid = 0;
+	*explanation = '\0';
 }
 
 /* fd is the link if another user can replace it, and otherwise -1. */
@@ -179,6 +246,14 @@ static bool follow(struct walk *w, const struct stat *link, int fd)
 	return *w->rest != '/' || begin(w);
 }
 
+static bool actor_controls(const struct walk *w)
+{
+	char directory[PATH_MAX];
+
+	return path_spell(w->path, directory) && user_controls(&w->actor, directory, &w->parent) &&
+	       !in_proc(w);
+}
+
 /* Enter the directory that the name ends in.  Takes over *fd, which is that directory or -1. */
 static bool descend(struct walk *w, const struct stat *st, int *fd)
 {
@@ -198,11 +273,8 @@ static bool descend(struct walk *w, const struct stat *st, int *fd)
 	w->parent = *st;
 	w->entry = strlen(p->name);
 	if (p->actor.uid && strlen(w->rest) <= w->own && !strstr(w->rest, "/../") &&
-	    user_controls(&w->actor, st) && !in_proc(w)) {
-		user_restore();
-		p->actor.uid = 0;
-		*explanation = '\0';
-	}
+	    actor_controls(w))
+		act_as_root(w);
 	return true;
 }
 
@@ -240,6 +312,8 @@ static bool step(struct walk *w)
 	if (!p->writer.uid)
 		p->writer = p->holder;
 	w->done = !*w->rest && (!found || w->end == PATH_ENTRY || S_ISREG(st.st_mode));
+	if (w->done && found && p->actor.uid && S_ISREG(st.st_mode) && could_replace_link(w))
+		act_as_root(w);
 	if (w->done || !found)
 		return w->done;
 	if (p->holder.uid) /* O_DIRECTORY triggers an automount */

@@ -4,20 +4,36 @@
 #include "os/user.h"
 #include "runtime/core.h"
 
+#include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
 #include <pwd.h>
+#include <stdint.h>
 #include <string.h>
 #include <sys/fsuid.h>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #ifndef SYS_setgroups32
 #define SYS_setgroups32 SYS_setgroups
 #endif
+
+#define ACL_ENTRIES_MAX 1024
+
+/* The attribute system.posix_acl_access: little-endian, with users before groups. */
+struct acl {
+	uint32_t version;
+	struct acl_entry {
+		uint16_t tag, permissions;
+		uint32_t id;
+	} entries[ACL_ENTRIES_MAX];
+};
+
+enum { TAG_USER = 2, TAG_OWNING_GROUP = 4, TAG_GROUP = 8 };
 
 static struct {
 	bool assumed, dropped;
@@ -56,14 +72,49 @@ void user_credentials(struct user user, struct credentials *c)
 	}
 }
 
-bool user_controls(const struct credentials *c, const struct stat *directory)
+static bool is_member(const struct credentials *c, gid_t group)
 {
-	mode_t needed = S_IRWXO;
-
 	for (int i = 0; i < c->count; i++)
-		if (c->groups[i] == directory->st_gid)
-			needed = S_IRWXG;
-	return directory->st_uid == c->uid || (directory->st_mode & (needed | S_ISVTX)) == needed;
+		if (c->groups[i] == group)
+			return true;
+	return false;
+}
+
+/* Return whether an ACL gives full access to a user who is not the owner.  The group's bits of the
+ * mode are its mask. */
+static bool acl_permits(
+    const struct credentials *c, const struct acl *acl, size_t count, const struct stat *st)
+{
+	bool in_group = false;
+
+	for (const struct acl_entry *e = acl->entries; e < acl->entries + count; e++) {
+		unsigned tag = le16toh(e->tag), id = le32toh(e->id);
+		bool full = (le16toh(e->permissions) & (st->st_mode >> 3) & S_IRWXO) == S_IRWXO;
+
+		if (tag == TAG_USER && id == c->uid)
+			return full;
+		if ((tag == TAG_OWNING_GROUP && is_member(c, st->st_gid)) ||
+		    (tag == TAG_GROUP && is_member(c, id))) {
+			if (full)
+				return true;
+			in_group = true;
+		}
+	}
+	return !in_group && (st->st_mode & S_IRWXO) == S_IRWXO;
+}
+
+bool user_controls(const struct credentials *c, const char *path, const struct stat *directory)
+{
+	mode_t needed = is_member(c, directory->st_gid) ? S_IRWXG : S_IRWXO;
+	struct acl acl;
+
+	if (directory->st_uid == c->uid || (directory->st_mode & S_ISVTX))
+		return directory->st_uid == c->uid;
+	/* access(2) could answer for that user only with CAP_SETUID, and since Linux 5.8. */
+	ssize_t size = getxattr(path, "system.posix_acl_access", &acl, sizeof acl);
+	if (size >= 0)
+		return acl_permits(c, &acl, (size_t)size / sizeof *acl.entries, directory);
+	return (errno == ENODATA || errno == ENOTSUP) && (directory->st_mode & needed) == needed;
 }
 
 /* libc's setgroups would also change the resolver's threads. */

@@ -32,8 +32,8 @@ struct user user_writer(const struct stat *st);
 /* Look up a user's groups. */
 void user_credentials(struct user user, struct credentials *c);
 
-/* Return whether a user can replace every entry of a directory. */
-bool user_controls(const struct credentials *c, const struct stat *directory);
+/* Return whether a user can replace every entry of a directory, by its mode or its POSIX ACL. */
+bool user_controls(const struct credentials *c, const char *path, const struct stat *directory);
 
 /* Access files as a user, in this thread, until user_restore.  Calls do not nest. */
 bool user_assume(const struct credentials *c);
