@@ -153,23 +153,31 @@ local function hide(text)
 	end
 end
 
--- For root, returns another user who can change the home directory that a file is in. systemd gives the commands that
--- it runs as root the HOME of the unit's user.
+-- Like privilege.writer, but root's group is no other user, so this looks past the directories that it can change.
+local function other_writer(path)
+	local writer = privilege.writer(path)
+	for slash in path:gmatch "[^/]()/" do
+		if not writer or writer.gid ~= 0 then return writer end
+		local pin <close>, pinned = privilege.pin(path:sub(1, slash - 1))
+		if not pin then return writer end
+		writer = privilege.writer(pinned .. path:sub(slash))
+	end
+	return writer and writer.gid ~= 0 and writer or nil
+end
+
+-- For root, returns another user who can change a file in a home directory that is not root's alone. systemd gives the
+-- commands that it runs as root the HOME of the unit's user.
 local function home_writer(path)
 	local directory = home()
 	local inside = directory and path:find(directory:gsub("/+$", "") .. "/", 1, true) == 1
-	local writer = inside and privilege.writer(directory) or nil
-	if not writer or writer.gid ~= 0 then return writer end
-	local pin <close>, pinned = privilege.pin(directory) -- root's group is no other user, so look past it
-	if not pin then return writer end
-	local own = privilege.writer(pinned)
-	return own and own.gid ~= 0 and own or nil
+	return inside and other_writer(directory .. "/.") and other_writer(path) or nil
 end
 
 -- The sections of a file.  One that is not there has none, and neither has one in its usual place that cannot be
 -- read, as in the home directory of another user: that is warned of once.
 local function sections_of(path, named)
 	if not path then return {} end
+	local author = home_writer(path) -- first, or a user could put a file of root's in place of the one that was read
 	local text, why, code = textfile.read(path, LIMIT)
 	if not text and (code == "missing" or path == "/dev/null") then return {} end
 	if not text and named then return nil, why, code end
@@ -181,7 +189,6 @@ local function sections_of(path, named)
 	hide(text)
 	local sections
 	sections, why, code = profiles.parse(text, path)
-	local author = home_writer(path)
 	for _, section in pairs(sections or {}) do section[profiles.AUTHOR] = author end
 	return sections, why, code
 end

@@ -73,6 +73,23 @@ describe("the shared files", function()
 		assert.equal("UID0", assert(chain.profile()).access_key)
 	end)
 
+	it("stay root's in a sticky home directory, unless another user can change their own path", function()
+		if proc.uid() ~= 0 then pending "only root can become another user" end
+		for i, case in ipairs {
+			{ "true", "UID0" }, { "chmod 775 . .aws; chmod +t,o+w .; chmod 664 .aws/config", "UID0" },
+			{ "chown 4001 .aws", "UID4001" }, { "chown 4001 .aws/config", "UID4001" }, { "chown 4001 .", "UID4001" },
+			{ "chmod 775 ..; chmod 666 .aws/config", "UID65534" }, { "chmod -t .", "UID65534" },
+		} do
+			here:write(i .. "/home/.aws/config", [[[default]
+				credential_process = sh -c 'printf "$0" $(id -u)' '{"Version": 1, "AccessKeyId": "UID%s", "SecretAccessKey": "hush"}']])
+			local home = here:path(i .. "/home")
+			assert.equal(0, proc.run { "sh", "-ec", 'cd "$0"; chmod 1777 .; ' .. case[1], home }.status)
+			restore = fake.environment { HOME = home }
+			assert.equal(case[2], assert(chain.profile()).access_key, case[1])
+			restore()
+		end
+	end)
+
 	it("say what they say to the AWS CLI", function()
 		if not fs.stat(MOTO .. "/pins") then return pending "no botocore in the cache (tools/python/install moto)" end
 		local seed = tonumber(os.getenv "SEED") or 1
