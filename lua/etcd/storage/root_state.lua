@@ -23,6 +23,8 @@ local NAME, RECORD = "/etcd-bootstrap.root", "/launches.json"
 local OTHERS = tonumber("022", 8) -- may write
 local NOBODY = 65534 -- see User
 
+local written = {} -- the state directories in which this process has written a record
+
 ---Returns whether this process is root, and another user can change a directory or one of its parents.
 ---@param directory string
 ---@return boolean
@@ -57,7 +59,8 @@ end
 
 -- Root's directory may not outlast a container, while the state directory's volume does. No mode protects a file there,
 -- since Kubernetes' fsGroup changes it. But only root can make a link that root owns. So the record is named after
--- its digest, and counts if such a link has that name as its target.
+-- its digest, and counts if such a link has that name as its target. The record belongs to the volume's user, who may
+-- archive the volume.
 local function volume_prefix(state_dir)
 	return ("root-%s."):format(root_state.directory(state_dir):match "[^/]*$")
 end
@@ -87,7 +90,8 @@ local function write_on_volume(state_dir, record)
 	local name = volume_name(state_dir, text)
 	local path, link = state_dir .. "/" .. name, ("%s/%s.link"):format(state_dir, name)
 	fs.remove(link) -- after `chown -R`, it is no longer root's
-	local ok, message = fs.write(path, text, { mode = "0600" })
+	local ok, message = fs.write(path, text, { mode = "0600", inherit = true })
+	written[state_dir] = true
 	if ok then ok, message = privilege.symlink(name, link) end
 	if ok then ok, message = fs.sync(state_dir) end
 	return ok and { [path] = true, [link] = true }, message
@@ -106,6 +110,16 @@ function root_state.read(state_dir)
 		if serial > highest then newest, highest, record.serial = record, serial, nil end
 	end
 	return newest, highest
+end
+
+---Returns whether a record on the volume should be written again, because only root can read it, as 0.8.0 left it.
+---Root may lack CAP_CHOWN, so one attempt is enough.
+---@param state_dir string
+---@return boolean
+function root_state.is_misowned(state_dir)
+	return not written[state_dir] and tables.any(list_volume(state_dir), function(path)
+		return path:find "%.json$" and (fs.stat(path) or {}).uid == 0 and (fs.stat(state_dir .. "/.") or {}).uid ~= 0
+	end)
 end
 
 ---@param state_dir string

@@ -155,7 +155,8 @@ local function load_copies(self, author, shared_only)
 	self.memory.author = self.author
 	local document = not shared_only and next(self.memory) and root_state.read(self.dir)
 	self.copies = document and memory_of(document) or {}
-	self.copies_text = document and json.encode(self.copies)
+	local stored = document and (self.readonly or not root_state.is_misowned(self.dir))
+	self.copies_text = stored and json.encode(self.copies)
 end
 
 -- A failure costs only root's rights in a fallback.

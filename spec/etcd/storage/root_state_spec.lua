@@ -46,6 +46,17 @@ describe("root's record in another user's state directory", function()
 		assert.is_nil((root_state.read(here:path "other")))
 	end)
 
+	it("belongs to that user, also if an earlier release has left it to root", function()
+		write_on_volume "etcd"
+		here:write("state/memory.json", '{ "exec": [ "etcd" ] }')
+		local reopen = here:write("reopen.lua", 'assert(require "etcd.storage.state".open(arg[1])):close()')
+		for _, change in ipairs { "true", ('chown 0 root-*.json; /proc/$PPID/exe lua %s "$0"'):format(reopen) } do
+			sh(change)
+			sh 'test "$(stat -c %u,%a root-*.json)" = 4001,600'
+			assert.same({ exec = { "etcd" } }, (root_state.read(dir)))
+		end
+	end)
+
 	for _, change in ipairs { "sed -i s/etcd/evil/ *.json", "chown -R 4001 .", "rm *.link", "rm *.json" } do
 		it(("does not count after `%s`, until root writes it again"):format(change), function()
 			write_on_volume "etcd"

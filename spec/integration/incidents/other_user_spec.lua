@@ -128,6 +128,28 @@ describe("root, in the directories of etcd's user,", function()
 		end
 	end)
 
+	world.it("leaves a volume that this user can archive", function(w)
+		set_up(w)
+		sh(w, "touch etcd-bootstrap.root") -- so the record goes to the volume
+		w.policy.exec = ('{ "setpriv", "--reuid=4001", "--regid=4001", "--clear-groups", %q }'):format(w.root .. "/etcd")
+		w:boot "a"
+		w:must_work "a"
+		w:stop "a"
+		assert.matches("memory.json", sh(w, "USER tar -cf home/volume.tar -C home data data.state; tar -tf home/volume.tar"))
+	end)
+
+	world.it("restores behind a link to a directory that an ACL opens to that user", function(w)
+		set_up(w)
+		sh(w, "mkdir -m 700 disk; setfacl -m u:4001:rwx,d:u:4001:rwx disk; USER ln -s ../disk home/data")
+		w:boot "a"
+		w:must_put("a", "key", "value")
+		command(w, 0, "backup")
+		w:stop "a"
+		command(w, 0, "restore", { "latest", "--aside", "--yes" })
+		w:boot "a"
+		w:must_get("a", "key", "value")
+	end)
+
 	world.it("falls back without capabilities on a volume that fsGroup has opened to a group", function(w)
 		set_up(w)
 		sh(w, "mkdir etcd-bootstrap.root; chown -R 0 home")
