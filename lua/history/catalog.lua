@@ -3,10 +3,12 @@
 -- Each node that restores or recovers a member writes CLUSTER-REVISION-MEMBER.timeline before it installs the data. So
 -- the store knows of a timeline before that takes its first write, and a node that restores later finds the same one.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
 local guarded = require "util.guarded"
 local metadata = require "history.metadata"
 local net = require "core.net"
+local tables = require "util.tables"
 local task = require "util.task"
 local timeline_records = require "history.timelines.timeline_records"
 
@@ -53,7 +55,17 @@ local function read_record(store, file, named)
 	return nil, message, code or "parse"
 end
 
----(waits) Returns the history. If a file could not be read, the history lacks its contents and has `unreadable`.
+-- Each of a cluster's files has its origin, so a denial matters only if none of them could be read.
+local function first_denial(history, denials)
+	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
+		local described = cluster.record and not cluster.record.derived
+			or tables.any(cluster.backups, function(backup) return backup.meta end)
+		if denials[cluster.id] and not described then return denials[cluster.id] end
+	end
+end
+
+---(waits) Returns the history. If a file could not be read, the history lacks its contents and has `unreadable` or
+---`denied`.
 ---@param store BackupStore
 ---@param options CatalogOptions?
 ---@return History?, string?, Code?
@@ -63,11 +75,13 @@ function catalog.read(store, options)
 	if not list then list, message, code = backups.list(store) end
 	if not list then return nil, message, code end
 	local known, read, unreadable = options.cache and options.cache[store] or {}, {}, nil
+	local denials = {} -- by cluster, whose ID begins each file's name
 	local function cached(name, reader, ...)
 		if not known[name] and code == "timeout" then return nil, unreadable, true end -- one timeout is enough
 		local value, problem, kind = known[name], nil, nil
 		if not value then value, problem, kind = reader(store, ...) end
 		if not value and not PERMANENT[kind] then unreadable, code = problem, kind end
+		if kind == "denied" then denials[name:match "^%x+"] = problem end
 		read[name] = value or nil
 		return value or nil, problem, value == nil and kind ~= "missing" or nil
 	end
@@ -87,7 +101,7 @@ function catalog.read(store, options)
 	end
 	if options.cache then options.cache[store] = read end
 	local history = timeline_records.build(stored, records, task.time())
-	history.unreadable, history.files = unreadable, list.others
+	history.unreadable, history.denied, history.files = unreadable, first_denial(history, denials), list.others
 	return history
 end
 
@@ -117,7 +131,7 @@ end
 function catalog.extend(history, record, backup)
 	history.records[#history.records + 1], history.stored[#history.stored + 1] = record, backup
 	local extended = timeline_records.build(history.stored, history.records, task.time())
-	extended.unreadable, extended.files = history.unreadable, history.files
+	extended.unreadable, extended.denied, extended.files = history.unreadable, history.denied, history.files
 	return extended
 end
 

@@ -9,6 +9,7 @@ local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
 local drill = require "standing.drill"
 local etcd = require "core.etcd"
+local evidence = require "restore.evidence"
 local exit = require "reconcile.exit"
 local join_check = require "restore.order.join_check"
 local gate = require "core.gate"
@@ -32,8 +33,10 @@ local checks = {}
 
 local UPLOAD_TIME = 5 -- seconds
 
+---@alias RestoreForm "node"|"cluster"|"automatic"|"recovery"
+
 ---@class Restore  One restore, or a `recover --cluster`. The optional fields are set as it proceeds.
----@field form "node"|"cluster"|"automatic"|"recovery"
+---@field form RestoreForm
 ---@field run Run
 ---@field facts Facts
 ---@field options cli.Options?  nil if it is automatic
@@ -86,8 +89,9 @@ local function not_paused(_, f)
 	return f.paused and (f.pause_unknown or "this node is paused; run `etcd-bootstrap resume`")
 end
 
-local function node_usable(_, f)
+local function node_usable(job, f)
 	return f.me.no_certificate or f.data_dir.state == "unknown" and "the data directory cannot be read: " .. f.data_dir.why
+		or evidence.unreadable(job.run.state, job.form)
 end
 
 local function members_known(_, f)
@@ -187,7 +191,11 @@ end
 
 ---@return OldData?
 local function newer_in(job, f, id, revision)
-	local node = old_data.furthest(job.run, f, id, job.scope and job.scope.nodes)
+	local node, unknown = old_data.furthest(job.run, f, id, job.scope and job.scope.nodes)
+	if unknown[1] and not job.advisory then
+		warn(job, ("not compared with the backup: %s. A node that does not report its revision may have newer writes; run "
+			.. "`etcd-bootstrap diagnose` on it"):format(table.concat(unknown, ", ")))
+	end
 	local newer = node and node.revision > revision and node.revision > old_data.equivalent(job.run, f, id, revision)
 	return newer and node or nil
 end
@@ -239,6 +247,18 @@ local function no_newer_writes(job, f)
 	if not rolled_back or node.revision > rolled_back.discarded then parts[2] = keep_or_give_up(job, f, node) end
 	parts[#parts + 1] = rolled_back and rolled_back.warning
 	return table.concat(parts, ". ")
+end
+
+-- Without --cluster, the operator gives up this node's data with --aside, so a warning is enough.
+local function database_readable(job, f)
+	local failure = f.data_dir.state ~= "empty" and database.read_error(job.run.place.database)
+	if not failure then return nil end
+	local message = "this node may have newer writes than the backup, but its database cannot be read: " .. failure
+	if job.form == "cluster" and job.choice.backup and not job.choice.chosen then
+		return ("%s. Repair access to it. To give up those writes, pass %s in place of latest")
+			:format(message, by_name(job.choice))
+	end
+	if not job.advisory then warn(job, message) end
 end
 
 -- A survivor reports the end of its log once it has stopped. An intact one is named before a damaged one.
@@ -384,15 +404,16 @@ end
 ---| "stopped"  the old cluster has stopped for the order, and its nodes have reported once more
 
 local FORMS = {
-	node = { -- the way out when all else refuses, so it must gain no refusal
+	node = { -- the way out when all else refuses, so each refusal must name a step that works on this node
 		observed = { etcd_stopped, no_quorum, node_usable, members_known, warn_of_wal, warn_of_stopped_nodes },
-		chosen = { no_newer_writes, aside_allowed, versions_fit },
+		chosen = { database_readable, no_newer_writes, aside_allowed, versions_fit },
 		staged = { versions_fit, no_other_cluster, login_works, warn_of_newer_writes },
 	},
 	cluster = {
 		observed = { drill_on_spare_nodes, point_named, not_paused, node_usable, one_old_cluster, warn_of_wal,
 			warn_of_stopped_nodes },
-		chosen = { time_settled, no_newer_writes, order_possible, versions_fit, supervisors_respond, nodes_can_join },
+		chosen = { time_settled, database_readable, no_newer_writes, order_possible, versions_fit, supervisors_respond,
+			nodes_can_join },
 		staged = { versions_fit, no_newer_writes, login_works },
 		stopped = { no_newer_writes, nodes_can_join },
 	},

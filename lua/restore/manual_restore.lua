@@ -123,8 +123,12 @@ end
 ---@return ManualRestore
 function manual_restore.plan(run, f, history, snapshot, options)
 	local known = next(history.clusters)
-	local stored = run.policy.marker and marker.look(run.policy.marker).marker
-	local marked = stored and timeline_records.of_marker(stored)
+	local seen = run.policy.marker and marker.look(run.policy.marker) or {}
+	if seen.marker_unknown then
+		log.warn(("%s. If only the marker records an earlier restore or recovery, revisions may repeat; then restore again "
+			.. "with --min-revision"):format(marker.failure("read", seen.marker_unknown)))
+	end
+	local marked = seen.marker and timeline_records.of_marker(seen.marker)
 	if marked and not history.clusters[marked.cluster_id] then history = catalog.extend(history, marked) end
 	local members, meta, taken = options.members or listed_members(run, f, snapshot), snapshot.source.metadata, {}
 	for _, id in pairs { f.journal.seen, f.data_dir.cluster_id, table.unpack(f.journal.clusters) } do
@@ -180,12 +184,11 @@ end
 ---@param plan ManualRestore
 ---@param alive table<string, any>  the clusters that are spared
 function manual_restore.take_marker(run, f, plan, alive)
-	local named = run.policy.marker and next(alive) and marker.look(run.policy.marker).marker
-	if not run.policy.marker or alive[plan.record.parent] or named and alive[etcd.hex(named.cluster_id)] then return end
+	if not run.policy.marker or alive[plan.record.parent] then return end
 	local ok, message = marker.replace(run.policy.marker, {
 		cluster_id = assert(etcd.decimal(plan.record.cluster_id)), token = plan.token, list = plan.members,
 		founder = f.me.name, time = f.now, confirmed = true,
-	})
+	}, alive)
 	if not ok then
 		log.warn(("%s. The restore succeeded, but the marker was not updated. If it still names the old cluster, "
 			.. "delete the marker so that new nodes can join"):format(message))

@@ -1,6 +1,7 @@
 -- Finds out how far the reachable nodes have come in the cluster that a restore replaces.
 -- SPDX-License-Identifier: MIT
 local ancestry = require "history.timelines.ancestry"
+local check = require "util.check"
 local clusters = require "facts.clusters"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
@@ -42,21 +43,26 @@ end
 ---@param cluster_id Id
 ---@param nodes OrderNode[]?  of which some may have stopped for an order
 ---@return OldData?
+---@return string[] unknown  the other nodes that respond and have that data, but do not report its revision
 function old_data.furthest(run, f, cluster_id, nodes)
 	local best ---@type OldData?
+	local unknown = {}
 	local function consider(name, revision)
+		unknown[name] = unknown[name] ~= false and (revision or 0) == 0
 		if revision and revision > (best and best.revision or 0) then best = { name = name, revision = revision } end
 	end
-	consider(f.me.name, holds(f, cluster_id) and own_revision(run, f))
+	if holds(f, cluster_id) then consider(f.me.name or "this node", own_revision(run, f)) end
 	for _, probe in pairs(f.probes) do
-		consider(probe.name or probe.key,
-			clusters.of_data(probe) == cluster_id and (probe.revision or survivors.progress(run, probe).revision))
+		if clusters.of_data(probe) == cluster_id then
+			local progress = probe.revision and { revision = probe.revision } or survivors.progress(run, probe)
+			if progress.revision or not progress.blank then consider(probe.name or probe.key, progress.revision) end
+		end
 	end
 	for _, node in ipairs(nodes or {}) do
 		local order, stopped = (node.response or {}).order, (node.response or {}).stopped
-		consider(node.name, stopped and order and order.cluster_id == etcd.hex(cluster_id) and stopped.revision)
+		if stopped and order and order.cluster_id == etcd.hex(cluster_id) then consider(node.name, stopped.revision) end
 	end
-	return best
+	return best, tables.filter(check.sorted(unknown), function(name) return unknown[name] and name ~= f.me.name end)
 end
 
 ---(waits) Returns the highest revision at which a cluster is known to have no client's write beyond `revision`. The

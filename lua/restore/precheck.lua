@@ -5,6 +5,7 @@ local advice = require "restore.advice"
 local candidates = require "restore.recovery.candidates"
 local checks = require "restore.checks"
 local clusters = require "facts.clusters"
+local evidence = require "restore.evidence"
 local gate = require "core.gate"
 local plan = require "sdk.plan"
 local rebuild = require "restore.recovery.rebuild"
@@ -143,7 +144,7 @@ function precheck.recovery(run, f, cluster_id, usable)
 		undecided = not stop_all and candidates.undecided(list) or nil }
 	if not result.refusal and best == here then
 		local binary, message = rebuild.tools(run)
-		result.refusal = not binary and message or nil
+		result.refusal = not binary and message or evidence.unreadable(run.state, "recovery")
 	end
 	if result.refusal then return result end
 	local job = new_job(run, best, "recovery", {})

@@ -10,9 +10,9 @@ local state_file = require "util.state_file"
 
 local cluster_file = {}
 
-local reported_by = private() -- by State: the files whose damage has been logged
+local reported_by = private() -- by State: the files whose fault has been logged
 
----Returns the document, or an empty table if it is missing, unreadable or about another cluster. Damage is logged.
+---Returns the document, or an empty table if it is missing, unreadable or about another cluster. A fault is logged.
 ---@param state State
 ---@param name string
 ---@param cluster_id Id?
@@ -20,10 +20,12 @@ local reported_by = private() -- by State: the files whose damage has been logge
 function cluster_file.read(state, name, cluster_id)
 	if not cluster_id then return {} end
 	local path = state.dir .. "/" .. name
-	local document, _, problem = state_file.read(path)
-	if problem == "damaged" and not reported_by(state)[name] then
+	local document, message, problem = state_file.read(path)
+	local faulty = problem and problem ~= "missing" and problem ~= "unsupported" and not state.denied
+	if faulty and not reported_by(state)[name] then
 		reported_by(state)[name] = true
-		log.warn(("ignoring the damaged state file %s. This node may not know whether its cluster was replaced"):format(path))
+		log.warn(("ignoring an unreadable or damaged state file: %s. This node may not know whether its cluster was "
+			.. "replaced"):format(message))
 	end
 	return document and document.cluster_id == etcd.hex(cluster_id) and document or {}
 end

@@ -105,10 +105,13 @@ local function update(store, change)
 	end
 end
 
--- (waits) Makes the marker name the cluster that was restored, whichever it named before -> true | nil, message
+-- (waits) Makes the marker name the cluster that was restored, unless it names a spared one -> true | nil, message
 ---@param m Marker
-function marker.replace(store, m)
-	return update(store, function(old) return old and old.cluster_id == m.cluster_id or m end)
+---@param spared table<string, any>?  by hexadecimal ID
+function marker.replace(store, m, spared)
+	return update(store, function(old)
+		return old and (old.cluster_id == m.cluster_id or (spared or {})[etcd.hex(old.cluster_id)] ~= nil) or m
+	end)
 end
 
 ---Returns the marker that this node would write for its cluster, or nil if a member has yet to start.

@@ -30,12 +30,13 @@ local is_news = once.new()
 ---@param state State
 ---@return Orders, string?
 function order_file.read(state)
-	local document, _, problem = state_file.read(state.dir .. FILE)
+	local document, message, problem = state_file.read(state.dir .. FILE)
 	local known = orders.parse(document)
-	local ignored = problem == "damaged" or problem == "unsupported" or document and document.order and not known.order
-	if ignored and is_news(state.dir, (fs.read(state.dir .. FILE))) then
-		log.warn(("ignoring the damaged or newer state file %s. This node may not know that its cluster was stopped for a "
-			.. "restore"):format(state.dir .. FILE))
+	local faulty = problem and problem ~= "missing" and not state.denied
+	local ignored = faulty or document and document.order and not known.order
+	if ignored and is_news(state.dir, fs.read(state.dir .. FILE) or message) then
+		log.warn(("ignoring a state file: %s. This node may not know that its cluster was stopped for a restore")
+			:format(message or state.dir .. FILE .. " is damaged"))
 	end
 	return { order = known.order, cancelled = known.cancelled }, document and document.issued or nil
 end

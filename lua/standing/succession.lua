@@ -73,7 +73,7 @@ local function read_history(run, records)
 	if policy.backup then
 		history, message = catalog.within(TIMEOUT, policy.backup.to, { records = records, cache = state_of(run).catalog })
 	end
-	message = message or history and history.unreadable
+	message = message or history and (history.unreadable or history.denied)
 	if once.per_policy(run, "ancestry", message) then
 		log.warn(("cannot tell whether one of the responding clusters has replaced another: %s"):format(message))
 	end

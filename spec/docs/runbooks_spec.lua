@@ -8,8 +8,8 @@ local yaml = require "core.yaml"
 
 local PAGES = {
 	{ path = "docs/runbooks/node-will-not-join.md", messages = 18 },
-	{ path = "docs/runbooks/recover-refused.md", messages = 41 },
-	{ path = "docs/reference/backup-and-restore.md", messages = 8 },
+	{ path = "docs/runbooks/recover-refused.md", messages = 42 },
+	{ path = "docs/reference/backup-and-restore.md", messages = 10 },
 }
 
 describe("the troubleshooting tables", function()

@@ -85,6 +85,13 @@ describe("in the state directory,", function()
 			for _, text in ipairs(DAMAGED) do assert.is_nil(recall(text)) end
 		end)
 
+		it("does not stop intact data if it cannot be read, but is reported", function()
+			here:write("superseded.json/file", "")
+			local logged, successor = scratch.logged(recall)
+			assert.is_nil(successor)
+			assert.matches("superseded.json: it is a directory", table.concat(logged))
+		end)
+
 		it("is not overwritten if its format is newer", function()
 			local text = '{"format":2}'
 			assert.is_nil(recall(text))

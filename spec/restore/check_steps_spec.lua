@@ -5,7 +5,6 @@ local catalog = require "history.catalog"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local fresh = require "spec.support.fresh"
-local old_data = require "restore.old_data"
 local scratch = require "spec.support.scratch"
 
 local FORMS, STEPS = { "node", "cluster", "automatic", "recovery" }, { "observed", "chosen", "staged", "stopped" }
@@ -22,11 +21,21 @@ local function reports(field)
 	return function() return host[field] end
 end
 
+local old_data = fresh("restore.old_data", {
+	["restore.recovery.survivors"] = replace("restore.recovery.survivors", {
+		progress = function(_, probe) return { revision = (probe.incomplete or {}).revision } end }),
+})
+
 local checks = fresh("restore.checks", {
 	["etcd.storage.database"] = { cluster_version = reports "version", size = reports "size",
+		read_error = reports "database_error",
 		revision = function(path) return path == job.run.place.database and host.revision or nil end },
 	["operations.takeover"] = { offered = reports "supervised" },
-	["restore.old_data"] = { furthest = function(...) return host.furthest or old_data.furthest(...) end,
+	["restore.evidence"] = { unreadable = reports "state_error" },
+	["restore.old_data"] = { furthest = function(...)
+			if host.furthest then return host.furthest, {} end
+			return old_data.furthest(...)
+		end,
 		equivalent = function(...) return host.equivalent or old_data.equivalent(...) end },
 	["restore.order.join_check"] = replace("restore.order.join_check", {
 		disk = function(_, bytes) return bytes > host.free and "no space" end }),
@@ -108,6 +117,7 @@ local function down() f.probes["i-b"] = build.probe("b", "refused") end
 local function incomplete()
 	f.probes["i-b"] = build.probe("b", "refused", { incomplete = { cluster_id = "8", revision = 2000000000 } })
 end
+local function unreadable_database() f.data_dir.state, host.database_error = "member", "I/O error" end
 local function rejected() f.probes["i-b"] = build.probe("b", "unknown", { healthy = true, why = "denied" }) end
 
 local newer, ahead = stopped { revision = REVISION + 1 }, stopped { committed = 61 }
@@ -124,6 +134,13 @@ local HAZARDS = {
 		function() f.me.no_certificate = "no certificate" end },
 	{ "an unreadable data directory", refused "cannot be read", "node observed, " .. ORDERS,
 		function() f.data_dir.state = "unknown" end },
+	{ "an unreadable state file", refused "I/O error", "node observed, " .. ORDERS,
+		function() host.state_error = "I/O error" end },
+	{ "an unreadable database", refused "I/O error.*pass nightly in place", "cluster chosen", unreadable_database },
+	{ "an unreadable database that is given up", "^warn: .*I/O error", "node chosen, cluster chosen",
+		unreadable_database, named, option "aside" },
+	{ "a stopped node that cannot read its revision", "^warn: not compared with the backup: b",
+		"cluster chosen, cluster staged, cluster stopped", stopped { revision = 0, damaged = true } },
 	{ "unknown members", refused "members are unknown", "node observed", function() f.founding = nil end },
 	{ "another cluster", refused "split brain", "node staged", running "8" },
 	{ "a backup from a newer etcd", refused("cannot read", exit.FAILED),
@@ -199,6 +216,9 @@ local LIMITS = {
 		{ "ignores the incomplete data of an unrelated cluster", PASSES, incomplete,
 			function() f.probes["i-b"].incomplete.revision = REVISION + 1 end },
 		{ "refuses beside newer incomplete data of another cluster", refused "node b has newer data", incomplete },
+		{ "warns of a running member that does not report its revision", "^warn: not compared with the backup: b",
+			running(build.CLUSTER) },
+		{ "only warns of an unreadable database with --aside", "^warn: .*I/O error", unreadable_database, option "aside" },
 		{ "gives up newer writes with --aside", PASSES, running(build.CLUSTER, REVISION + 1), option "aside" },
 		{ "ignores the revision of another cluster", PASSES, running("8", REVISION + 1) },
 		{ "compares the cluster of the local data", refused "newer data", running("8", REVISION + 1),

@@ -5,6 +5,7 @@ local fs = require "core.fs"
 local origin = require "standing.origin"
 local proc = require "core.proc"
 local file = require "stores.file"
+local manual_restore = require "restore.manual_restore"
 local marker = require "standing.marker"
 local scratch = require "spec.support.scratch"
 local task = require "core.task"
@@ -126,6 +127,21 @@ describe("a marker that is replaced", function()
 			end,
 		}, founding { cluster_id = "5", confirmed = true })
 	end
+
+	it("stays with a spared cluster, also if a read fails", function()
+		local reads, written = 0, false
+		local store = { write = function() written = true return "8" end, read = function()
+			reads = reads + 1
+			if reads == 1 then return nil, "no route" end
+			return founding(), "7"
+		end }
+		local plan = { record = { cluster_id = "5" }, token = "t", members = founding().list }
+		for _ = 1, 2 do
+			scratch.logged(manual_restore.take_marker, { policy = { marker = store } }, { me = { name = "a" }, now = 1 }, plan,
+				{ ["1234"] = true })
+		end
+		assert.is_false(written)
+	end)
 
 	it("names the restored cluster from then on", function()
 		local wrote, done = replace(founding(), { { nil, "another", "conflict" }, { "8" } })

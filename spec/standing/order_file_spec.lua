@@ -33,6 +33,15 @@ describe("order.json", function()
 		end
 	end)
 
+	it("is reported once if it cannot be read", function()
+		here:write("order.json/file", "")
+		local logged = scratch.logged(function()
+			for _ = 1, 2 do assert.is_nil(order_file.binding(state, DATA)) end
+		end)
+		assert.equal(1, #logged)
+		assert.matches("order.json: it is a directory", logged[1])
+	end)
+
 	it("is not overwritten if it has a newer format", function()
 		here:write("order.json", '{"format":2}')
 		assert.matches("format 2", select(2, order_file.write(state, { cancelled = {} })))

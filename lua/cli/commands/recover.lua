@@ -7,6 +7,7 @@ local clusters = require "facts.clusters"
 local command_line = require "config.command_line"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
+local evidence = require "restore.evidence"
 local exit = require "reconcile.exit"
 local gate = require "core.gate"
 local generated_job = require "launch.generated_job"
@@ -66,6 +67,8 @@ local function review(run, f, options)
 		io.stdout:write(report.text(f, { undecided = undecided, supervised = supervised })):flush()
 	end
 	f.recovery.preliminary = true
+	local unreadable = not options.rejoin and evidence.unreadable(run.state, "recovery")
+	if unreadable then return abort(exit.REFUSED, unreadable) end
 	if not authorize(run, f, options) then return exit.REFUSED end
 	local no_room = options.rejoin and f.order and join_check.room(run.place, f)
 	if options.rejoin then return no_room and abort(exit.REFUSED, no_room) or nil end

@@ -151,6 +151,16 @@ function database.is_absent(path)
 	return code == "missing" or stat ~= nil and stat.type == "file" and stat.size == 0
 end
 
+---Returns why the file cannot be opened or read, whatever it holds. A missing file has no such error.
+---@param path string
+---@return string?
+function database.read_error(path)
+	local file <close>, message, code = open(path)
+	if not file then return path and code ~= "missing" and message or nil end
+	message = select(2, file:read(HEADER))
+	return message and ("%s: %s"):format(path, message)
+end
+
 ---Returns whether the file can be read, and lacks the meta pages that bbolt needs to open it. An empty file is valid.
 ---@param path string
 ---@return boolean

@@ -182,7 +182,11 @@ end
 ---@param options SelectionOptions?
 ---@return Stored?, string?, Code? code  "conflict" if this node knows of a newer backup than the store has
 function selection.latest(store, history, node, options)
-	if history.unreadable then return nil, history.unreadable, "io" end
+	local unreadable = history.unreadable or history.denied
+	if unreadable then
+		return nil, ("%s. Repair access to the store, or pass a backup's name to `etcd-bootstrap restore`")
+			:format(unreadable), "io"
+	end
 	local latest, known = choice.latest(history, node.clusters), node.last
 	local backup = latest.backup
 	if not backup and history.backups[1] then

@@ -53,6 +53,7 @@ local ancestry = {}
 ---@field stored Stored[]  the arguments of timeline_records.build
 ---@field records TimelineRecord[]
 ---@field unreadable string?  why some file could not be read; set by catalog.read
+---@field denied string?  the denial that hides a cluster's origin; likewise. It may last, so it stops no backup job
 ---@field files string[]?  the store's other files, such as those of the WAL archive; likewise
 ---@field spell SpellRestore?  for the commands in advice; set by `restore`
 

@@ -8,6 +8,7 @@ local check = require "util.check"
 local conclude = require "facts.conclude"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
+local evidence = require "restore.evidence"
 local forks = require "history.timelines.forks"
 local last = require "backup.last"
 local log = require "core.log"
@@ -87,6 +88,7 @@ local function select_cached(run, list)
 	if cached and cached.key == key then return cached end
 	local history, backup, point, recorded
 	local known, message = last.read(run.state)
+	message = message or evidence.unreadable(run.state, "automatic")
 	if not message then history, message = candidate.history(run, list) end
 	if history then backup, message = candidate.select(run.policy.backup.to, history, known) end
 	if history and backup then recorded, message = rollback.find(run.policy.backup.to, history, backup) end
@@ -170,9 +172,13 @@ local function download_failure(run, name)
 	return ("the last attempt to restore backup %s failed: %s"):format(name, message)
 end
 
--- Returns why this node is not empty after all: it has its member's data where the backed-up cluster kept that.
+-- Returns why this node may not be empty after all: it has its member's data where the backed-up cluster kept that.
 local function data_left_behind(run, f, meta)
 	local data = not check.text(meta.data_dir) and datadir.read(datadir.at(meta.data_dir))
+	if data and data.state == "unknown" then
+		return ("the backed-up cluster ran in %s, where this node may still have its data: %s. Repair that, or run "
+			.. "`etcd-bootstrap restore` manually"):format(meta.data_dir, data.why)
+	end
 	local member = data and data.state == "member" and not data.unused and etcd.hex(data.cluster_id) == meta.cluster_id
 		and tables.find(meta.members, "id", etcd.hex(data.member_id))
 	if not member or not tables.contains(member.peer_urls, f.me.peer_urls[1]) then return nil end

@@ -10,6 +10,7 @@ local clusters = require "facts.clusters"
 local command_line = require "config.command_line"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
+local evidence = require "restore.evidence"
 local exit = require "reconcile.exit"
 local forks = require "history.timelines.forks"
 local installer = require "etcd.storage.installer"
@@ -118,6 +119,8 @@ local function cancel(policy, options)
 	local ok
 	if node then ok, message = installer.repair(datadir.of(policy)) end
 	if not node or not ok then return abort(code == "conflict" and exit.REFUSED or exit.FAILED, message) end
+	message = evidence.unreadable(node.state, "cluster")
+	if message then return abort(exit.REFUSED, message) end
 	local run <close> = runs.command(policy, options, { state = node.state })
 	local f = observe.after_election(run)
 	local found = scope.of(run, f)

@@ -190,7 +190,7 @@ function survivors.history(run)
 			history, message = catalog.within(STORE_TIMEOUT, run.policy.backup.to, { records = records })
 		end
 		state_of(run).read = { history = history or catalog.of_records(records),
-			problem = message or history and history.unreadable }
+			problem = message or history and (history.unreadable or history.denied) }
 	end
 	return state_of(run).read.history, state_of(run).read.problem
 end
@@ -213,7 +213,8 @@ function survivors.backup(run, cluster_id)
 	if not backup then return nil, fork end
 	local latest = choice.latest(history, { id })
 	-- Unlike a name, `latest` skips a backup that turns out to contain a CORRUPT alarm.
-	local operand = latest.backup == backup and not latest.doubt and not history.unreadable and "latest" or backup.name
+	local doubt = latest.doubt or history.unreadable or history.denied
+	local operand = latest.backup == backup and not doubt and "latest" or backup.name
 	local rival, arguments = { name = backup.name, revision = backup.revision, needed = needed }, { operand }
 	local series, reached = archive.beyond(history, backup)
 	if series and reached > backup.revision then

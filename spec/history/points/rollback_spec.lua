@@ -50,6 +50,27 @@ describe("`latest` after a restore whose cluster took no backup", function()
 		assert.matches(("`etcd-bootstrap restore %s --to-index 150`"):format(second), logged, 1, true)
 	end)
 
+	-- Makes the store deny reading the files whose names match.
+	local function deny(pattern)
+		local get = store.get
+		function store.get(name)
+			return name:find(pattern) and function() return nil, name .. " is forbidden", "denied" end or get(name)
+		end
+	end
+
+	it("is refused if the store denies reading the records", function()
+		restore(first, { revision = 55, index = 55 })
+		deny "%.timeline$"
+		assert.matches("timeline is forbidden.*pass a backup's name", latest())
+		assert.is_nil(store:history().unreadable) -- which would stop the WAL archive
+	end)
+
+	it("needs no denied file that repeats what another one has", function()
+		restore(first, { revision = 55, index = 55 })
+		deny "%-1%.timeline$"
+		assert.equal("0 to 55", (latest()))
+	end)
+
 	it("warns of the writes that it lacks, if the archive shows that the cluster's backups were lost", function()
 		local id = restore(first, { revision = 55, index = 55 })
 		assert.not_matches("lacks", (select(2, latest())))

@@ -4,16 +4,17 @@ local backups = require "history.backups"
 local catalog = require "history.catalog"
 local fresh = require "spec.support.fresh"
 local json = require "core.json"
+local scratch = require "spec.support.scratch"
 local stream = require "util.stream"
 
 local candidate = fresh("restore.auto.candidate", { ["standing.probing"] = { at = function() return {} end } })
 
 -- Each entry is a cluster ID and fields of its metadata, oldest first; `lacks` names a missing file.
-local function choose(entries, known)
+local function choose(entries, known, state_dir)
 	local files, listing = {}, {}
 	for i, entry in ipairs(entries) do
 		local meta = { cluster_id = entry[1], revision = entry.revision or i, taken = entry.taken or i * 3600,
-			size = 1, sha256 = entry.sha256 or ("0"):rep(64), restored_from = entry.from,
+			size = 1, sha256 = entry.sha256 or ("0"):rep(64), restored_from = entry.from, data_dir = entry.data_dir,
 			members = entry.members or { { peer_urls = { "http://10.0.0.1:2380" } } } }
 		for kind, text in pairs { db = "x", json = entry.text or json.encode(meta) } do
 			local name = backups.name(meta) .. "." .. kind
@@ -24,7 +25,8 @@ local function choose(entries, known)
 		get = function(name) return stream.of(files[name]) end } --[[@as BackupStore]]
 	local backup, message = candidate.select(store, assert(catalog.read(store)), known)
 	if not backup then return nil, message end
-	local run = { policy = { backup = { to = store } }, memory = {}, state = { dir = "/nonexistent", recall = function() end } }
+	local run = { policy = { backup = { to = store } }, memory = {},
+		state = { dir = state_dir or "/nonexistent", recall = function() end } }
 	return candidate.observe(run, { data_dir = {} }, assert(backups.list(store)))
 end
 
@@ -41,6 +43,24 @@ describe("the backup for an automatic restore", function()
 
 	it("is the restored cluster's if both were backed up in the same second", function()
 		assert.equal(2, assert(choose { { "b", taken = 5 }, { "a", taken = 5, from = "b" } }).backup.revision)
+	end)
+
+	describe("is not selected while this node cannot read", function()
+		local here
+		before_each(function() here = scratch.new() end)
+		after_each(function() here:remove() end)
+
+		it("its record of the last backup", function()
+			here:write("last-backup.json/file", "")
+			assert.matches("last%-backup.json: it is a directory", tostring(choose({ { "a" } }, nil, here.dir).problem))
+		end)
+
+		it("the data directory in which the backed-up cluster ran", function()
+			local entries = { { "a", data_dir = here.dir } }
+			assert.is_nil(choose(entries).problem)
+			here:write("member/wal", "")
+			assert.matches("member/wal: Not a directory.*`etcd%-bootstrap restore`", tostring(choose(entries).problem))
+		end)
 	end)
 
 	local NEXT = "the next newest backup, a-00000000000000000001-"
