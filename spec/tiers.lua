@@ -96,7 +96,7 @@ return {
 			"integration/cloud/contract", "integration/cloud/clouds", "integration/cloud/vsphere",
 			"integration/cloud/vsphere_cluster", "integration/cloud/keystone", "integration/cloud/nomad",
 			"integration/cloud/consul", "integration/cloud/dns", "integration/reconcile/multihomed",
-			"integration/reconcile/affiliation",
+			"integration/reconcile/affiliation", "integration/reconcile/rejoining",
 		},
 	},
 	{

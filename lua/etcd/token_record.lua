@@ -8,7 +8,7 @@ local lease = require "etcd.lease"
 local token_record = {}
 
 ---Returns the digest of this node's token, or nil if that is unknown.
----@param me Me
+---@param me {token: string?}
 ---@return string?
 function token_record.digest(me)
 	return (me.token or "") ~= "" and crypto.hex(crypto.sha256(me.token)) or nil

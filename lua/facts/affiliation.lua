@@ -96,12 +96,14 @@ local function is_on(f, instance, member)
 end
 
 ---Returns whether anything but remembered addresses leads to `f.cluster`: a listed instance has one of its members, or
----this node lists no other and still has its member's address. A copy has the same marker, token and names.
+---this node still has its member's address and lists no other, except former ones that do not respond. A copy has the
+---same marker, token and names.
 ---@param f Facts  with a cluster
 ---@param remembered Advertised[]  that cluster's members, as the state directory has them
 ---@param last Advertised?  this node at its last start. A copy may have started, so its member's entry takes precedence
+---@param former string[]?  the peer URLs that this node listed as a member
 ---@return boolean
-function affiliation.is_listed(f, remembered, last)
+function affiliation.is_listed(f, remembered, last, former)
 	local here = clusters.myself(f.inventory) or { peer_url = f.me.peer_urls[1], addresses = f.me.addresses }
 	local others = tables.filter(f.inventory and f.inventory.instances or {}, function(instance)
 		return instance ~= here and instance.state ~= "dead"
@@ -115,7 +117,11 @@ function affiliation.is_listed(f, remembered, last)
 		return tables.any(f.cluster.members, is_own) or tables.any(remembered, is_own)
 			or last ~= nil and not tables.find(remembered, "name", last.name) and is_own(last)
 	end
-	if not others[1] then return is_unmoved() end
+	local function may_be_new(instance)
+		local probe = f.probes[instance.id] or {}
+		return not tables.contains(former or {}, instance.peer_url) or probe.verdict == "waiting" or clusters.is_etcd(probe)
+	end
+	if not tables.any(others, may_be_new) and is_unmoved() then return true end
 	return tables.any(others, function(instance)
 		local probe = f.probes[instance.id] or {} -- a copy that has started has the same cluster ID, but no quorum
 		local serves = probe.cluster_id == f.cluster.id and (probe.verdict ~= "no-quorum" or is_unmoved())

@@ -21,9 +21,11 @@ local clusters = require "facts.clusters"
 local comparison = require "reconcile.observe.comparison"
 local disruption = require "operations.disruption"
 local etcd_version = require "etcd.version"
+local former_list = require "reconcile.observe.former_list"
 local gateway = require "etcd.gateway"
 local guarded = require "util.guarded"
 local installer = require "etcd.storage.installer"
+local known_members = require "reconcile.observe.known_members"
 local live_damage = require "report.live_damage"
 local maintenance = require "config.maintenance"
 local missing_files = require "etcd.storage.missing_files"
@@ -60,6 +62,7 @@ local WAS_AHEAD = "this node's database was ahead of the other members at an ear
 ---@field irreversible boolean?
 ---@field unanimous boolean?
 ---@field preliminary boolean?  etcd may still be running
+---@field unlisted boolean?  nothing would lead the emptied node back to its cluster
 ---@field spare number  bytes that stay free after the copy
 
 ---@class RepairRecord  the last repair of this node, in the state directory
@@ -159,7 +162,8 @@ end
 local function authorize(run, f, request, preliminary)
 	local cluster_id = succession.cluster_of(run, f.data_dir)
 	f.repair = { cluster_id = cluster_id, cause = request.cause, stopped = request.stopped, preliminary = preliminary,
-		irreversible = request.irreversible, unanimous = request.unanimous, spare = spare_bytes(run, f) }
+		irreversible = request.irreversible, unanimous = request.unanimous, spare = spare_bytes(run, f),
+		unlisted = f.cluster and not former_list.can_lead(run, f) }
 	f.superseded_by = succession.recorded(run.state, cluster_id)
 	local asked, member_id = plan.of("repair", request.reason), own_id(f)
 	local permit, message, rule = gate.check(f, asked, run.overrides)
@@ -303,6 +307,8 @@ function repair.move(run, request, lock)
 	if not permit then return nil, refusal, "conflict" end
 	if not lock:held() then return nil, "the cluster-wide maintenance lock has expired", "conflict" end
 	permit:take "repair"
+	former_list.accept(run, f)
+	known_members.keep(run, f.cluster)
 	local ok, message = save(run, { at = f.now, cluster_id = f.cluster.id, member_id = own_id(f) })
 	if not ok then return nil, "the state directory is not writable: " .. message, "io" end
 	local path, move_error = installer.aside(run.place, f.now)

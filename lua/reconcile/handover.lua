@@ -7,6 +7,7 @@ local config = later "launch.config"
 local chooser = later "launch.chooser"
 local claims = later "etcd.storage.claims"
 local datadir = require "etcd.storage.datadir"
+local former_list = later "reconcile.observe.former_list"
 local generated_job = later "launch.generated_job"
 local net = require "core.net"
 local discovery = require "reconcile.observe.discovery"
@@ -77,6 +78,7 @@ local function remember_membership(run, f, made)
 		return run.state:remember("tentative", not f.unproven.remembered and own or nil)
 	end
 	run.state:remember("me", own)
+	if made.cluster_id and f.data_dir.state == "empty" and not f.unproven then former_list.begin(run, f) end
 	local moved = (run.state:recall "tentative" or {}).address ~= me.address
 	if made.cluster_id or moved then run.state:remember("tentative", nil) end
 	if made.cluster_id then

@@ -103,7 +103,7 @@ explain.seen = {
 			return ("only a %s address leads to cluster %s"):format(unproven.remembered and "remembered" or "secondary",
 				plans.hex(unproven.cluster_id))
 		end
-		if plan.action ~= "add" then return nil end -- the rule has nothing to examine
+		if plan.action ~= "add" and not partial then return nil end -- the rule has nothing to examine
 		if not partial then return "every running voter is listed" end
 		return ("unlisted voters: %s; the cluster's etcd.token is %s"):format(table.concat(partial.unlisted, ", "),
 			not partial.recorded and "unknown" or partial.recorded == partial.own and "the same" or "another")

@@ -6,6 +6,7 @@ local gate = require "core.gate"
 local keepers = require "spec.oracle.keepers"
 local oracle = require "spec.oracle.search"
 local recovery = require "spec.oracle.recovery"
+local rejoining = require "spec.oracle.rejoining"
 local repair = require "spec.oracle.repair"
 local replacements = require "spec.oracle.replacements"
 local shortened = require "spec.oracle.shortened"
@@ -189,7 +190,11 @@ describe("oracle", function()
 		assert.same({}, replacements.search())
 	end)
 
-	for _, family in ipairs { adoption, replacements } do
+	it("lets an emptied node rejoin only the cluster that it was configured for, and strands no repaired node", function()
+		assert.same({}, rejoining.search())
+	end)
+
+	for _, family in ipairs { adoption, rejoining, replacements } do
 		for rule, harm in pairs(family.harms) do
 			it(("finds that %s without %s"):format(harm, rule), function()
 				gate.off(rule)

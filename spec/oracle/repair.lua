@@ -38,6 +38,8 @@ local OWN = {
 	{ disk = "damaged", applied = APPLIED + 1, harm = "the newest data is replaced by a stale copy" },
 	{ disk = "damaged", superseded = true, harm = "a replaced cluster is rebuilt" },
 	{ disk = "member", cause = "crash", superseded = true, harm = "a replaced cluster is rebuilt" },
+	{ disk = "damaged", unlisted = true, harm = "the node does not find its way back" },
+	{ disk = "damaged", oversized = true, harm = "the cluster has no room for the node" },
 	{ disk = "damaged", paused = true, harm = "a pause is ignored" },
 }
 
@@ -57,13 +59,14 @@ local function facts(me, own, nodes, leader)
 			{ leader = build.id(leader), alarms = alarms, outvoted = node.outvoted, digest = not node.unhashed and node.data })
 	end
 	local cluster = own.cluster or build.CLUSTER
-	f.desired, f.paused, f.superseded_by = #names, own.paused == true, own.superseded and "701" or nil
+	f.desired, f.paused, f.superseded_by = #names - (own.oversized and 1 or 0), own.paused == true, own.superseded and "701" or nil
 	f.me.running = own.running and { cluster_id = cluster, member_id = build.id(me) } or nil
 	f.data_dir = { state = own.disk, why = "", locked = own.running or own.locked, applied = own.applied or APPLIED,
 		misconfigured = own.misconfigured }
 	if own.disk == "member" then f.data_dir.cluster_id, f.data_dir.member_id = cluster, build.id(me) end
 	f.repair = { cluster_id = cluster, cause = own.cause, stopped = own.stopped, spare = own.spare or 0,
-		irreversible = own.irreversible, unanimous = own.unanimous, preliminary = own.running and not own.final }
+		irreversible = own.irreversible, unanimous = own.unanimous, preliminary = own.running and not own.final,
+		unlisted = own.unlisted }
 	return f
 end
 
@@ -183,6 +186,8 @@ end
 ---For each rule, the harms that `search` finds without it.
 repair.harms = {
 	paused = { "a pause is ignored" },
+	["foreign-cluster"] = { "the node does not find its way back" },
+	resize = { "the cluster has no room for the node" },
 	repair = { "a configuration error is taken for damage", "another cluster's data is moved",
 		"data is moved under a running etcd", "the disk fills up" },
 	["repair-needed"] = { "intact data is moved" },

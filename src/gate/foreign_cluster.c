@@ -3,6 +3,7 @@
  * A partial list alone is no evidence, because a node may join through one seed node.  Neither is
  * another token alone, because an adopted cluster can have any.  A secondary or a remembered
  * address alone is no evidence that a cluster is this node's; see lua/facts/affiliation.lua.
+ * With another token, not even a former member returns to a cluster of which it lists no member.
  * SPDX-License-Identifier: MIT
  */
 #include "gate/rules.h"
@@ -47,6 +48,56 @@ static bool replaces_itself(const struct view *v)
 	return seen_among(v->own_clusters, v->nown, v->u);
 }
 
+static bool lists_other_member(const struct view *v)
+{
+	for (size_t i = 0; i < v->roster->n; i++) {
+		const struct member *m = &v->roster->at[i];
+
+		if (instance_of(v, m))
+			return true;
+		for (size_t j = 0; !seen_mine(v, m) && j < v->inventory.n; j++) {
+			const struct instance *in = &v->inventory.at[j];
+			bool me = v->me.id && !strcmp(in->id, v->me.id);
+
+			if (!me && in->state != DEAD && seen_lives_at(v, in, &m->urls))
+				return true;
+		}
+	}
+	return false;
+}
+
+static bool refuse_unread(const struct view *v, struct why *why)
+{
+	return rule_cannot(why,
+	    "cannot tell yet whether cluster %" PRIx64 " is a neighbour's: %s; retrying", v->u,
+	    v->token.unknown);
+}
+
+/* Without a record in the cluster, the token of this node's last start is the cluster's. */
+static bool token_permits_return(const struct view *v, struct why *why)
+{
+	const char *expected = v->token.recorded ? v->token.recorded : v->token.last;
+
+	if (!v->token.own || v->token.accepted || lists_other_member(v))
+		return true;
+	if (v->token.unknown)
+		return refuse_unread(v, why);
+	if (!expected || !strcmp(expected, v->token.own))
+		return true;
+	rule_no(why,
+	    "cluster %" PRIx64 " is known only from the state directory, and %s, so this node "
+	    "neither changes it nor bootstraps",
+	    v->u,
+	    v->token.recorded ? "has another `etcd.token`"
+			      : "`etcd.token` has changed since this node last started");
+	rule_advise(why, "If this node is meant for another cluster, stop the service, and ");
+	rule_append(why,
+	    "move the state directory %s away. Otherwise set the former `etcd.token`, or make the "
+	    "policy key `discover` list a running member",
+	    v->state_dir ? v->state_dir : "(`state_dir`)");
+	return false;
+}
+
 static bool refuse_secondary(const struct view *v, struct why *why)
 {
 	rule_no(why,
@@ -77,11 +128,26 @@ static bool refuse_remembered(const struct view *v, struct why *why)
 	return false;
 }
 
+static bool refuse_repair(const struct view *v, struct why *why)
+{
+	rule_no(why,
+	    "this node could not rejoin cluster %" PRIx64 " without its data, because discovery "
+	    "finds none of the working members, and the node might be a copy or be meant for "
+	    "another cluster",
+	    v->u);
+	rule_advise(why, "First make the policy key `discover` list a running member");
+	return false;
+}
+
 bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why *why)
 {
+	if (p->action == REPAIR)
+		return !v->repair.unlisted || refuse_repair(v, why);
 	if (v->unproven.cluster && !(p->action == NEW && seen_resumes(v)))
 		return v->unproven.remembered ? refuse_remembered(v, why)
 					      : refuse_secondary(v, why);
+	if (p->action != CLAIM && p->action != NEW && !token_permits_return(v, why))
+		return false;
 	if (p->action != ADD || !v->token.own)
 		return true;
 	bool differs = v->token.recorded && strcmp(v->token.own, v->token.recorded) != 0;
@@ -90,9 +156,7 @@ bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why
 	if (!m || replaces_itself(v))
 		return true;
 	if (!differs)
-		return rule_cannot(why,
-		    "cannot tell yet whether cluster %" PRIx64 " is a neighbour's: %s; retrying",
-		    v->u, v->token.unknown);
+		return refuse_unread(v, why);
 	rule_no(why,
 	    "cluster %" PRIx64 " is a neighbour's: it has another `etcd.token`, and discovery does "
 	    "not find its running voter %s (%s)",

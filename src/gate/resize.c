@@ -54,9 +54,34 @@ static bool at_most_one_extra(
 	return true;
 }
 
+/* A repaired node removes its old member, and is added again only below the desired size.  If
+ * discovery fails, the size is known again once that works. */
+static bool has_room_after_repair(const struct view *v, struct why *why)
+{
+	size_t others = 0;
+
+	for (size_t i = 0; i < v->roster->n; i++) {
+		const struct member *m = &v->roster->at[i];
+
+		others += !m->learner && m->id != v->data.member && !seen_mine(v, m);
+	}
+	if (!v->has_desired)
+		return !v->inventory.given ||
+		       rule_no(why, "this node could not rejoin, because the desired cluster size "
+				    "is unknown; first set the policy key `size`");
+	return (double)others < v->desired ||
+	       rule_no(why,
+		   "this node could not rejoin, because cluster %" PRIx64 " has %zu other voters "
+		   "and the desired size is %.0f; first raise the desired size, for example with "
+		   "the policy key `size`",
+		   v->u, others, v->desired);
+}
+
 /* Like quorum-after, this must hold for every member list, since any of them may be the newest. */
 bool rule_resize(const struct view *v, const struct plan *p, struct why *why)
 {
+	if (p->action == REPAIR)
+		return has_room_after_repair(v, why);
 	if (!p->retire && !(p->action == ADD && v->resize && v->has_desired))
 		return true;
 	if (!v->resize)

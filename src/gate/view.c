@@ -461,6 +461,7 @@ static void read_repair(struct reader *r, struct view *v)
 	v->repair.irreversible = field_flag(r, "irreversible");
 	v->repair.unanimous = field_flag(r, "unanimous");
 	v->repair.preliminary = field_flag(r, "preliminary");
+	v->repair.unlisted = field_flag(r, "unlisted");
 	field_number(r, "spare", &v->repair.spare);
 	lua_pop(r->L, 1);
 }
@@ -515,6 +516,9 @@ static void read_foreign(struct reader *r, struct view *v)
 		v->token.own = field_text(r, "own");
 		v->token.recorded = field_text(r, "recorded");
 		v->token.unknown = field_text(r, "unknown");
+		v->token.last = field_text(r, "last");
+		v->token.accepted = field_flag(r, "accepted");
+		v->state_dir = field_text(r, "state_dir");
 		lua_pop(r->L, 1);
 	}
 	if (field_enter(r, "unproven")) {

@@ -247,12 +247,15 @@ struct view {
 		const char *own;      /* this node's */
 		const char *recorded; /* by the coordinator of the cluster with quorum */
 		const char *unknown;  /* why that could not be read */
+		const char *last;     /* this node's at its last start */
+		bool accepted;        /* `own` says nothing against this node's return */
 	} token;
 	struct {                  /* a cluster to which nothing but an address leads */
 		uint64_t cluster; /* or 0 */
 		const char *url;
 		bool remembered; /* otherwise it is an instance's secondary address */
 	} unproven;
+	const char *state_dir;        /* for messages, or NULL */
 	const char *restore_command;  /* for messages, or NULL */
 	bool rebootstrap;             /* an empty cluster may replace a previous one */
 	uint64_t configured;          /* the member for which hidden data was last started */
@@ -301,6 +304,7 @@ struct view {
 		bool irreversible; /* etcd is running, but could not start again */
 		bool unanimous;    /* the data is only known to differ from some member's */
 		bool preliminary;  /* etcd may still be running */
+		bool unlisted;     /* nothing would lead the emptied node back to its cluster */
 		double spare;      /* bytes that stay free after the copy */
 	} repair;
 	struct {

@@ -43,6 +43,13 @@ function known_members.update(run, f)
 	if own and clusters.proves_quorum(own) then remember(run, own) end
 end
 
+---Remembers the members of the cluster with quorum. The data, which also names them, is about to be moved aside.
+---@param run Run
+---@param cluster {id: Id, members: Member[]}
+function known_members.keep(run, cluster)
+	remember(run, { cluster_id = cluster.id, members = cluster.members })
+end
+
 ---Returns the remembered members, or nil if they are not of this cluster.
 ---@param run Run
 ---@param cluster_id Id?  by default, of any cluster

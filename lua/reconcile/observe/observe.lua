@@ -7,12 +7,12 @@ local etcd_version = require "etcd.version"
 local calling = require "reconcile.observe.rollcall"
 local certificates = require "etcd.certificates"
 local later = require "util.lazy"
-local affiliation = later "facts.affiliation"
 local comparison = later "reconcile.observe.comparison"
 local conclude = later "facts.conclude"
 local datadir = require "etcd.storage.datadir"
 local alive = require "facts.liveness"
 local facts = require "facts.clusters"
+local former_list = later "reconcile.observe.former_list"
 local guessed_version = later "reconcile.observe.guessed_version"
 local journal = require "facts.journal"
 local known_members = later "reconcile.observe.known_members"
@@ -315,8 +315,7 @@ end
 local function unproven(run, f)
 	local found, cluster = multihomed.unproven(run, f), f.cluster
 	if found or not cluster then return found end
-	local members = known_members.recall(run, cluster.id) or (f.data_dir.claim or {}).list or {}
-	if affiliation.is_listed(f, members, run.state:recall "me") then return nil end
+	if former_list.leads(run, f) then return nil end
 	return { cluster_id = cluster.id, peer_url = f.probes[cluster.witnesses[1]].peer_url,
 		quorum = true, remembered = true }
 end
@@ -333,6 +332,7 @@ local function full_pass(run, f, asking)
 		f.unproven = empty and not run.launch and multihomed.unproven(run, f) or nil -- that etcd may be a neighbour's
 		f.unrecognizable = run.thorough and f.cluster and multihomed.any(f.inventory) and secondary.forecast(run, f) or nil
 	end
+	former_list.update(run, f)
 	record(run, f)
 	f.clock = task.now()
 	if empty then observe_backups(run, f) end -- last, because a cluster that was just recorded counts as a previous one

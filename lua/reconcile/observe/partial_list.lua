@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
+local former_list = require "reconcile.observe.former_list"
 local gate = require "core.gate"
 local lazy = require "util.lazy"
 local tables = require "util.tables"
@@ -15,6 +16,9 @@ local partial_list = {}
 ---@field unlisted string[]  the names of the running voters that the instance list lacks
 ---@field own string?  the digest of this node's `etcd.token`; nil if that is the default, and the record has another
 ---@field recorded string?  the digest that the cluster's coordinator has recorded
+---@field last string?  the digest of this node's token at its last start
+---@field accepted boolean?  this node's token says nothing against its return, whatever the cluster has recorded
+---@field state_dir string  for messages
 ---@field unknown string?  why that could not be read in this pass
 ---@field foreign string?  the refusal of the safety gate, if the cluster is a neighbour's or only remembered
 ---@field fault string?  the first part of that refusal
@@ -27,6 +31,12 @@ local function has_taken_part(f)
 	local id = f.cluster.id
 	return tables.contains(f.journal.clusters, id) or tables.find(f.journal.asked_remove, "cluster_id", id)
 		or tables.any(f.cluster.members, function(member) return clusters.has_my_url(member, f.me) end)
+end
+
+-- While discovery fails, `f.me` is the identity of the last start.
+local function present_token(run, f)
+	local configured = not f.inventory and run.policy.etcd.token
+	return type(configured) == "string" and configured or f.me.token
 end
 
 local function doubt(f, unlisted)
@@ -49,14 +59,17 @@ function partial_list.observe(run, f)
 	if not unlisted[1] then return end
 	local recorded, message, code, status = token_record.read(gateway.via(run, f.cluster), run.policy.keep, f.cluster.id)
 	local transient = token_record.is_transient(code, status)
-	local own = token_record.digest(f.me)
-	f.partial_list = { unlisted = unlisted, own = (f.me.token ~= DEFAULT_TOKEN or own == recorded) and own or nil,
-		recorded = recorded or nil, unknown = transient and message or nil }
-	local decided = f.unproven and f.inventory or not f.unproven and recorded
+	local token = present_token(run, f)
+	local own, last = token_record.digest { token = token }, token_record.digest(run.state:recall "me" or {})
+	local by_default = recorded == token_record.digest { token = DEFAULT_TOKEN } -- the coordinator sets no token
+	f.partial_list = { unlisted = unlisted, own = (token ~= DEFAULT_TOKEN or own == recorded) and own or nil,
+		recorded = recorded or nil, unknown = transient and message or nil, last = last, state_dir = run.state.dir,
+		accepted = by_default and own == last or former_list.accepts(run, own) }
+	local decided = f.unproven and f.inventory or not f.unproven and not transient
 	if decided and not run.overrides["foreign-cluster"] then
 		f.partial_list.foreign, f.partial_list.fault, f.partial_list.advice = gate.foreign_cluster(f)
 	end
-	local ours = own == recorded and f.me.token ~= DEFAULT_TOKEN or run.overrides["foreign-cluster"] or has_taken_part(f)
+	local ours = own == recorded and token ~= DEFAULT_TOKEN or run.overrides["foreign-cluster"] or has_taken_part(f)
 	f.partial_list.doubt = f.inventory and not ours and doubt(f, unlisted) or nil
 end
 

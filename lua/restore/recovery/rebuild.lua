@@ -5,6 +5,7 @@ local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
 local etcd_version = require "etcd.version"
 local etcdutl = require "restore.etcdutl"
+local former_list = require "reconcile.observe.former_list"
 local fs = require "core.fs"
 local installer = require "etcd.storage.installer"
 local log = require "core.log"
@@ -195,6 +196,8 @@ end
 ---@return Id? joined, string?
 function rebuild.rejoin(run, f, permit)
 	local id = assert(permit:take "rejoin".cluster_id)
+	former_list.accept(run, f)
+	run.state:save() -- a failure must not keep replaced data in place
 	local path, message = installer.aside(run.place, f.now)
 	if not path then return nil, message end
 	record_aside(run, f, path, "etcd-bootstrap recover kept the old data here before joining cluster " .. etcd.hex(id))

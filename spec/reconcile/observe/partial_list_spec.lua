@@ -23,7 +23,8 @@ describe("a node whose list lacks a running voter", function()
 		f.probes, f.desired = build.voters("ac", "ac"), desired
 		if change then change(f) end
 		module = module or partial_list
-		module.observe({ policy = { keep = { prefix = "/" } }, overrides = {} }, conclude.facts(f))
+		local state = { recall = function() end }
+		module.observe({ policy = { keep = { prefix = "/" } }, overrides = {}, state = state }, conclude.facts(f))
 		return assert(reconcile.judge({ propose = steady.decide }, f))
 	end
 
