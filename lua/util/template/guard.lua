@@ -105,23 +105,26 @@ end
 ---@param form GuardForm
 ---@return table<string, any>
 local function conditions(config, form)
-	local job = config.job or {}
+	-- No condition may be nil, which stands for a misspelt name.
+	local job = setmetatable(tables.copy(config.job or {}), { __index = function() return false end })
+	local claimed = config.claimed or false
 	local awaits_volume, spares_database = job.volume and not job.in_fstab, not (job.own_peers or job.wal_volume)
 	local fences_again = form == "unit" and job.fences_again
 	local awaits_drop_ins = fences_again and job.drop_in_mounts_data
 	local expects_data_volume = job.data_in_fstab and form ~= "script" -- the commands after guard.script are unknown
 	local always = job.own_peers and not job.mounts_unfenced or not (awaits_volume or spares_database)
 	return {
-		[form] = true,
+		unit = form == "unit",
+		upstart = form == "upstart",
 		systemd = form ~= "upstart",
-		claimed = config.claimed,
+		claimed = claimed,
 		reads_variables = not job.own_peers,
-		fences_first_start = config.claimed and not job.mounts_unfenced,
-		spares_first_start = config.claimed and job.mounts_unfenced,
+		fences_first_start = claimed and not job.mounts_unfenced,
+		spares_first_start = claimed and job.mounts_unfenced,
 		requires_mount = job.requires_volume or job.requires_link,
 		requires_volume = job.requires_volume,
 		requires_link = job.requires_link,
-		fence_suffices = config.claimed and job.in_fstab and not job.requires_link,
+		fence_suffices = claimed and job.in_fstab and not job.requires_link,
 		fences_again = fences_again,
 		always_fences = always,
 		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),

@@ -5,14 +5,17 @@ local shell_program = {}
 
 ---@alias ShellDefinition {name: string, [integer]: string}
 
--- A line that ends with the comment "# if NAME" is kept only if that condition holds.
+-- A line that ends with the comment "# if NAME" is kept only if that condition holds. Any other comment after code
+-- is an error, because it would swallow the lines that a job joins to it.
 ---@return ShellDefinition[]
 local function definitions(source, conditions)
 	local list = {}
 	for line in source:gmatch "[^\n]+" do
-		local name, code, condition = line:match "^[%l_]+", line:match "^(.*) # if ([%l_]+)$"
+		local name, code, comment = line:match "^[%l_]+", line:match "^(%s*[^%s#].-)%s+(#.*)"
+		local holds = not comment or conditions[comment:match "^# if (.*)"]
+		if holds == nil then error("unknown condition in the shell line: " .. line) end
 		if name then table.insert(list, { name = line:find "^[%l_]+=" and "$" .. name or name }) end
-		if not line:find "^%s*#" and (not condition or conditions[condition]) then table.insert(list[#list], code or line) end
+		if holds and not line:find "^%s*#" then table.insert(list[#list], code or line) end
 	end
 	return list
 end
@@ -20,7 +23,7 @@ end
 ---Returns the lines that define these functions and whatever they use, in the file's order and without comments.
 ---@param source string
 ---@param functions string  a text that names them
----@param conditions table<string, any>
+---@param conditions table<string, any>  has every name that the source uses, with false for one that does not hold
 ---@param values table<string, string>  shell words, for the placeholders @name
 ---@return string[]
 function shell_program.extract(source, functions, conditions, values)
