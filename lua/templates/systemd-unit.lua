@@ -34,6 +34,9 @@ SyslogIdentifier=%s
 ExecStart=/bin/sh -c 'eval "$$START_GUARD"; exec "$$@"' update_fence_and_exec %s
 ]]
 
+-- A drop-in can restore a snapshot only into an empty directory. If it does not, ExecStart= puts the fence back.
+local LIFT_FENCE = "ExecStartPre=-+/bin/sh -c ${START_GUARD} remove_fence\n"
+
 -- A word of ExecStart=, where systemd also replaces $NAME, but in the first.
 local function word(text, i)
 	local quoted, why, code = template.quote.systemd(text)
@@ -52,12 +55,13 @@ local function render(config, guard)
 	if not words then return nil, why, code end
 	local kind = words[1]:find "etcd$" and "notify" or "exec" -- etcd tells when it is up
 	local start = ("ExecStart=%s\n"):format(table.concat(words, " "))
+	local guarded = guard and "\n" .. guard.service or ""
 	if guard and config.job and config.job.fences_again then
 		words[1] = words[1]:gsub("%$", "$$")
 		start = FENCE_AGAIN:format(words[1]:match '([%w_.-]*)"?$', table.concat(words, " "))
+		if config.job.drop_in_restores then guarded = guarded .. LIFT_FENCE end
 	end
-	return HEAD .. service .. ("Type=%s\n"):format(kind) .. start .. TAIL .. (guard and "\n" .. guard.service or "")
-		.. INSTALL
+	return HEAD .. service .. ("Type=%s\n"):format(kind) .. start .. TAIL .. guarded .. INSTALL
 end
 
 return template.with_guard(render)

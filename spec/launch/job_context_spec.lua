@@ -45,6 +45,15 @@ local CASES = {
 	["nothing in a mount that tests with mountpoint"] = { "", script = "[ -d /vol ] || mkdir /vol; mountpoint /vol || mount /vol" },
 	["a mount over two lines"] = { "mounts_unfenced", script = "ls /vol/* || mount /dev/sdb \\\n /vol -o noatime # data" },
 	["an archive that is unpacked"] = { "copies", script = "tar -C /vol -xf /saved.tar" },
+	["a restore, whose peers are not etcd's"] = { "restores", script = "$UTL snapshot restore /a \\\n --initial-cluster a=b\netcd" },
+	["etcd's peers after a restore"] = { "own_peers restores", script = "etcdctl snapshot restore /a && etcd --initial-cluster a=b" },
+	["a restore with the job's peers"] = { "restore_reads_peers restores",
+		script = 'etcdutl snapshot restore /a --initial-cluster="${ETCD_INITIAL_CLUSTER}"' },
+	["a drop-in that restores"] = { "drop_in_restores fences_again restores",
+		drop_in = "ExecStartPre=-etcdutl snapshot restore /a --data-dir=/vol/etcd --initial-cluster-token $ETCD_INITIAL_CLUSTER_TOKEN" },
+	["a restore that the wrapper may repeat"] = { "restores", drop_in = "ExecStartPre=$DIR/wrapper", script = "etcdutl snapshot restore /a" },
+	["a restore in a unit with its own command"] = { "restores", drop_in = "ExecStartPre=etcdutl snapshot restore /a\nExecStart=etcd" },
+	["nothing in a snapshot that is saved"] = { "", script = "etcdctl snapshot save /a || echo try etcdutl snapshot restore /b" },
 	["nothing in a noauto entry"] = { "", fstab = "/dev/sdb /vol ext4 noauto\n" },
 }
 
@@ -80,7 +89,7 @@ describe("launch.job_context", function()
 	it("reads random scripts and drop-ins", function()
 		math.randomseed(tonumber(os.getenv "SEED") or 1)
 		local parts = { "mount ", "cp ", " ", "\n", "\r", "\0", "\255", "'", '"', "\\", "%", "$", ":", "/", "/vol", "#", ";",
-			"$DIR", "$DIR/wrapper ", "ExecStartPre=", ("x"):rep(5000) }
+			"$DIR", "$DIR/wrapper ", "ExecStartPre=", "snapshot restore ", ("x"):rep(5000) }
 		for _ = 1, 100 do
 			local text = ""
 			for _ = 1, math.random(30) do text = text .. parts[math.random(#parts)] end

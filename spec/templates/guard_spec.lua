@@ -94,14 +94,14 @@ describe("the start guard", function()
 		end
 
 		it(("of %s has short lines, and is a whole shell program, whatever the node is like"):format(name), function()
-			for bits = 0, 127 do
+			for bits = 0, 255 do
 				local config = configuration "/var/lib/etcd"
 				local function bit(n, value) return bits >> n & 1 == 1 and (value or true) or nil end
 				config.member_id, config.claimed = etcd.decimal "8d87ac79ec66d5f4", bit(0, 1798892002)
 				config.job = { volume = bit(1, "/var"), fences_again = bit(2), copies = bit(2), own_peers = bit(3),
 					mounts_unfenced = bit(4), in_fstab = bit(5), requires_volume = bit(5), wal_volume = bit(6),
 					needs_database = bit(6), data_volume = bit(6, "/var/lib"), data_in_fstab = bit(6) and bit(4),
-					drop_in_mounts_data = bit(6) and bit(5) }
+					drop_in_mounts_data = bit(6) and bit(5), restores = bit(7), drop_in_restores = bit(7) and bit(2) }
 				local job = assert(template.render(name, config))
 				for line in job:gmatch "[^\n]+" do assert(#line:gsub("\t", "    ") <= 120, line) end
 				assert.equal(config.claimed ~= nil, job:find "has_never_started" ~= nil)
@@ -109,6 +109,14 @@ describe("the start guard", function()
 				local unit = job:gsub("\\\n", " "):match "START_GUARD=([^\n]*)'"
 				local code = unit and unit:gsub("[\\%%](.)", "%1") or job:match "\npre%-start.*"
 				assert.equal("", proc.run { "sh", "-nc", code, timeout = 30 }.stderr)
+			end
+		end)
+
+		it(("of %s gives a restore a valid initial cluster only if the member has no peers"):format(name), function()
+			for peers, withheld in pairs { ["x=x"] = false, ["x=x,y=y"] = true } do
+				local config = configuration "/var/lib/etcd"
+				config.env.ETCD_INITIAL_CLUSTER, config.job = peers, { restores = true, restore_reads_peers = true }
+				assert.equal(withheld, assert(template.render(name, config)):find "/no%-data" ~= nil)
 			end
 		end)
 

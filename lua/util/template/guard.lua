@@ -112,7 +112,9 @@ local function conditions(config, form)
 	local fences_again = form == "unit" and job.fences_again
 	local awaits_drop_ins = fences_again and job.drop_in_mounts_data
 	local expects_data_volume = job.data_in_fstab and form ~= "script" -- the commands after guard.script are unknown
-	local always = job.own_peers and not job.mounts_unfenced or not (awaits_volume or spares_database)
+	-- A unit lifts its fence for a drop-in's restore. Otherwise nothing of the guard runs between a restore and etcd.
+	local awaits_restore = job.restores and not (job.mounts_unfenced or form == "unit" and job.drop_in_restores)
+	local always = job.own_peers and not job.mounts_unfenced or not (awaits_volume or spares_database or awaits_restore)
 	return {
 		unit = form == "unit",
 		upstart = form == "upstart",
@@ -127,7 +129,7 @@ local function conditions(config, form)
 		fence_suffices = claimed and job.in_fstab and not job.requires_link,
 		fences_again = fences_again,
 		always_fences = always,
-		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),
+		fences_lost_data = not always and (job.mounts_unfenced or not (job.copies or awaits_restore)),
 		checks_peers = not always and not job.mounts_unfenced,
 		one_volume = not job.wal_volume,
 		awaits_volume = awaits_volume,
@@ -200,8 +202,11 @@ function guard.render(config, render)
 		if not quoted then return nil, "the start guard: " .. message, code end
 		values[key] = value:find "^[%w/_.=:,@+-]+$" and value or quoted
 	end
+	-- A restore rejects the path too. That must stay so if the member has peers, or it would become a second cluster.
+	local restores_alone = job.restore_reads_peers and config.env.ETCD_INITIAL_CLUSTER == without_peers(config.env)
 	local function program(form, functions)
-		values.path = form == "script" and "" or "/no-data" -- users' scripts may read what guard.script exports
+		-- Users' scripts may read what guard.script exports.
+		values.path = (form == "script" or restores_alone) and "" or "/no-data"
 		return shell_program.extract(require "util.template.start_guard", functions, conditions(config, form), values)
 	end
 	return render(with_wal_variable(config), {

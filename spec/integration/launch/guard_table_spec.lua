@@ -4,6 +4,7 @@
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local job_node = require "spec.integration.launch.job_node"
+local quote = require "util.template.quote"
 local world = require "spec.integration.world"
 
 -- A result has one cell for each event:
@@ -169,6 +170,28 @@ local ROWS = {
 		upstart = true, mounts = true, mounted_first = true, exec = "$NODE/attach-if-empty $ETCD" },
 }
 
+local BEFORE, AROUND = "ExecStartPre=$NODE/restore true", "$NODE/restore $ETCD"
+
+-- Jobs that restore a snapshot if they find no data. A row has a name, the results of 0.7.0 and 0.8.0, and a JobSetup, whose
+-- drop-in is installed before `run`. The events are a lost disk without the snapshot, and one with it.
+local RESTORE_RELEASES = { ["0.7.0"] = 2, ["0.8.0"] = 3 }
+local RESTORES = {
+	{ "a drop-in", "files ok", "ok down", drop_in = BEFORE },
+	{ "a drop-in that calls etcdctl", "files ok", "ok down", drop_in = BEFORE, program = "etcdctl", volume = "above" },
+	{ "a drop-in that uses the job's variables", "files ok", "ok down", drop_in = BEFORE, peers = "$ETCD_INITIAL_CLUSTER" },
+	{ "a drop-in, and --config-file", "empty ok", "ok down", drop_in = BEFORE, exec = CONFIG_FILE, output = "yaml" },
+	{ "a drop-in, and a wrapper with hidden peers", "empty ok", "ok down", drop_in = BEFORE, exec = "$NODE/opaque $ETCD" },
+	{ "a drop-in that replaces the command", "files ok", "ok down", drop_in = "ExecStart=\nExecStart=" .. AROUND .. " --logger=zap" },
+	{ "a wrapper", "files ok", "ok down", exec = AROUND },
+	{ "a wrapper, and a WAL volume in /etc/fstab", "files ok", "ok down", exec = AROUND, volume = "wal", fstab = true },
+	{ "upstart, and a wrapper", "files ok", "ok down", upstart = true, exec = AROUND },
+	{ "upstart, and an override of the pre-start", "files ok", "ok ok", upstart = true,
+		drop_in = "pre-start script\n$NODE/restore true\nend script" },
+	-- Only the fence keeps this etcd from starting empty, and nothing runs between the restore and etcd.
+	{ "a wrapper, and --config-file", "empty ok", "ok down", exec = "$NODE/restore " .. CONFIG_FILE, output = "yaml",
+		now = "ok down" },
+}
+
 local function sh(script, node)
 	return world.succeed("sh", "-ec", 'cd "$0"; mkdir -p data; ' .. script, node.dir, node.point)
 end
@@ -220,12 +243,17 @@ local function replaced_cluster(node, w)
 	return node:reboot() == "down" and "ok" or "old"
 end
 
--- Node a is down during the events, because it would refuse an empty initial member by itself.
-local function live(w, row)
-	w:list { "a", "b" }
+local function new_node(w, row)
 	local node = job_node.new(w, "b", row)
 	if row.output == "yaml" then node.policy.etcd = ("{ data_dir = %q, token = %q, extra = { ETCD_LOGGER = 'zap', ETCD_WAL_DIR = %q } }")
 		:format(w.machines.b.data, "world-" .. w.net, w.machines.b.wal) end
+	return node
+end
+
+-- Node a is down during the events, because it would refuse an empty initial member by itself.
+local function live(w, row)
+	w:list { "a", "b" }
+	local node = new_node(w, row)
 	node:save("peers", ("ETCD_INITIAL_CLUSTER_STATE=new\nETCD_INITIAL_CLUSTER=a=%s,b=%s\n"):format(w:peer "a", w:peer "b"))
 	local peer = w:boot("a", { "--no-exec" })
 	node:command(0, "run", "--no-exec")
@@ -245,6 +273,39 @@ local function live(w, row)
 	return table.concat(cells, " ")
 end
 
+local RESTORE = [[
+#!/bin/sh -e
+if test -f $NODE/snapshot && ! test -d %s/member; then
+	env -i %s snapshot restore $NODE/snapshot --data-dir %s --wal-dir %s \
+		--name b --initial-cluster "%s" --initial-advertise-peer-urls %s
+fi
+exec "$@"
+]]
+
+local function live_restore(w, row)
+	w:list { "b" }
+	row.early = true
+	local node, machine, peers = new_node(w, row), w.machines.b, "b=" .. w:peer "b"
+	local program = world.succeed("sh", "-c", 'command -v "$0"', row.program or "etcdutl"):match "[^\n]+"
+	node:save("restore", node:expand(RESTORE):format(quote.sh(machine.data), program, quote.sh(machine.data),
+		quote.sh(machine.wal or machine.data .. "/member/wal"), row.peers or peers, w:peer "b"))
+	node:save("peers", "ETCD_INITIAL_CLUSTER_STATE=new\nETCD_INITIAL_CLUSTER=" .. peers)
+	node:command(0, "run", "--no-exec")
+	node:load()
+	assert.equal("created", node:reboot())
+	w:must_put("b", "key", "value")
+	node:must("systemctl", "start", "etcd") -- waits for ExecStartPost=
+	world.succeed("etcdctl", "--endpoints", w:client "b", "snapshot", "save", node.dir .. "/later")
+	node:power_off()
+	sh("find data -mindepth 1 -delete", node)
+	local lost = start_without_data(node, "lost")
+	sh("find volume data -mindepth 1 -delete; mv later snapshot", node)
+	local restored = node:reboot() == "opened"
+	if restored then w:must_get("b", "key", "value") end
+	w:stop "b"
+	return lost .. (restored and " ok" or " down")
+end
+
 local function today(row)
 	return row.now or row.mounts and "- ok ok - ok ok" or "ok ok ok ok ok ok"
 end
@@ -259,6 +320,12 @@ describe("a generated job", function()
 	for _, row in ipairs(ROWS) do
 		world.it("starts only what it should with " .. row[1], function(w)
 			assert.equal(row[RELEASES[os.getenv "RELEASE"]] or today(row), live(w, row))
+		end)
+	end
+
+	for _, row in ipairs(RESTORES) do
+		world.it("starts only on data if it restores a snapshot in " .. row[1], function(w)
+			assert.equal(row[RESTORE_RELEASES[os.getenv "RELEASE"]] or row.now or "ok ok", live_restore(w, row))
 		end)
 	end
 
