@@ -3,6 +3,8 @@
 #
 # Invariant: etcd creates a WAL only for a member's first start, and intact data starts.
 #
+# The guard is frozen: a set-up that it does not fit gets a unit that calls `run`, not another condition.
+#
 # A job cannot know what etcd will see at a path, because a drop-in, a wrapper or a container may still mount the
 # volume. So the guard lets the command run, and makes etcd exit by itself, in two ways that leave no files behind:
 #
@@ -172,9 +174,17 @@ make_etcd_exit_without_wal() {
 	set_overrides ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER="$only_self@path"
 }
 
+# Without the volume, `run` would take the node for empty.
+make_etcd_exit_at_fence() (
+	create_fence
+	grep -qsx "no data" "$fence_file" || return
+	remedy="mount it, repeat etcd-bootstrap run --no-exec, and reload"
+	guard_log "created the fence $fence_file. If that keeps the job from mounting the volume, $remedy."
+)
+
 # A directory that the job may not read can have a WAL. A link that is missing may still be created, or be on
 # a volume that the job has yet to mount. It is taken for lost if its target is missing from the same volume.
-make_etcd_exit_at_fence() (
+create_fence() (
 	LC_ALL=C stat "$wal/." 2>&1 | grep "Permission denied" && return
 	test -d "$data" || return # if may_be_link
 	test -d "$data" || ! mountpoint -q @holder || return # if link_on_volume

@@ -45,6 +45,13 @@ local SKIPPED_MOUNTS = {
 	["a read-only /etc, and a link out of the volume"] = { OUT, read_only = true },
 }
 
+-- In each, the fence keeps a drop-in that `run` has not seen from mounting the volume.
+local FENCED_MOUNTS = {
+	["the first start on a volume above the data directory"] = { volume = "above" },
+	["a reboot with a volume in /etc/fstab"] = { fstab = true, started = true },
+	["a reboot with --env-file"] = { exec = OWN_PEERS, output = "docker", started = true },
+}
+
 -- The first attempt fails on an invalid setting. Returns the log of `run`.
 local function join(node)
 	local log = node:command(0, "run", "--no-exec")
@@ -194,6 +201,34 @@ describe("a generated unit", function()
 				assert.equal(result, node:reboot())
 				w:must_put("a", "key", "value")
 			end
+			w:stop "a"
+		end)
+	end
+
+	for name, setup in pairs(FENCED_MOUNTS) do
+		world.it("names the fence and the remedy in the journal if a later drop-in cannot mount, at " .. name, function(w)
+			setup.mounts, setup.drop_in = true, "ExecStartPre=$NODE/attach-if-empty true"
+			local node = only_node(w, setup)
+			if setup.started then
+				node:must(node.dir .. "/attach", "true")
+				assert.equal("created", node:start())
+				w:must_put("a", "key", "value")
+			end
+			node:must("systemctl", "start", "systemd-journald")
+			node:load "StandardError=journal"
+			assert.equal("down", node:reboot())
+			local line = world.wait(function()
+				return node:must("journalctl", "-o", "cat"):match "[^\n]*created the fence[^\n]*"
+			end, 10, "the journal names the fence")
+			assert.matches(w.machines.a.data .. "/proxy", line, 1, true)
+			assert.matches("mount it, repeat etcd-bootstrap run --no-exec, and reload", line, 1, true)
+
+			node:command(0, "run", "--no-exec") -- sees the volume
+			node:load()
+			assert.equal(setup.started and "opened" or "created", node:reboot())
+			if not setup.started then w:must_put("a", "key", "value") end
+			assert.equal("opened", node:reboot())
+			w:must_get("a", "key", "value")
 			w:stop "a"
 		end)
 	end
