@@ -238,8 +238,8 @@ definitions.commands = {
 			.. "Errors name the file, line and key. Also checks member names, and the programs, certificates and "
 			.. "credential files that the policy names. The policy may be for another host, so a missing file is only "
 			.. "a warning, and only if its directory exists. It also warns of mistakes in your Lua scripts and templates, "
-			.. "a `decide` that fails for a sample node, a `size` above a fixed list, a misspelt `ETCD_*` name, and a backup "
-			.. "directory inside the data directory.",
+			.. "a `decide` that fails for a sample node, a `size` above a fixed list, a misspelt `ETCD_*` name, a backup "
+			.. "directory inside the data directory, and, as root, a path behind a link that root refuses to follow.",
 		policy = "strict", options = "output strict",
 		example = "check policy.lua",
 	},

@@ -9,6 +9,7 @@ local datadir = require "etcd.storage.datadir"
 local fork = require "util.fork"
 local mounts = require "etcd.storage.mounts"
 local ownership = require "etcd.storage.ownership"
+local refused_link = require "report.refused_link"
 local shell = require "util.shell"
 local tables = require "util.tables"
 local task = require "util.task"
@@ -25,6 +26,7 @@ local task = require "util.task"
 ---@field owner_uid integer?
 ---@field mode string  octal
 ---@field remedy string?  how to get access, if more is known than that the user needs it
+---@field link boolean?  root is denied too, because of another user's link
 ---@field bare string?  the data, WAL or state directory, unless it visibly holds something: it may be unmounted
 ---@field lost boolean?  the supervisor had this access when it started etcd
 ---@field assumed "caller"|"owner"|nil  how the service's user was guessed
@@ -138,6 +140,11 @@ end
 local function with_remedy(policy, one, uid)
 	if not one or one.read_only then return one end
 	local directory = one.directory or one.wanted
+	local refusal, advice = refused_link.find(policy, directory)
+	if refusal then
+		one.link, one.remedy = true, advice and refusal .. "; " .. advice or refusal
+		return one
+	end
 	local names = fs.list(directory)
 	one.remedy = local_remedy(policy, one, uid, select(3, fs.stat(directory, { follow = true })) == "missing")
 	one.bare = not (names and names[1]) and directory or nil
@@ -217,7 +224,7 @@ function permissions.predict(policy, uid)
 	if lock and lock.type ~= "file" then
 		table.insert(list, { path = path, wanted = path, not_file = true, owner = user_name(lock.uid) })
 	end
-	for _, one in ipairs(list) do one.assumed = assumed end
+	for _, one in ipairs(list) do one.assumed = not one.link and assumed or nil end
 	return list
 end
 

@@ -25,7 +25,7 @@ end
 local READ = [[
 	for _, path in ipairs(arg) do
 		local text, _, code = require "core.fs".read(path)
-		io.write(text and "ok" or code, " ")
+		io.write(text and "ok" or code, " "):flush()
 	end]]
 
 -- Runs a script in which `try PATH...` prints the outcome of each read.
@@ -130,8 +130,26 @@ describe("root in another user's directory", function()
 		sh "USER ln -s ../private home/state"
 		local _, message, code = fs.write(here:path "home/state/b", "x")
 		assert.matches('the link "state" can be changed by uid 4001', message, 1, true)
+		assert.matches(("%s leads to %s. If you know"):format(here:path "home/state", fs.realpath(here:path "private")),
+			message, 1, true)
+		assert.not_matches("CAP_", message)
 		assert.equal("denied", code)
 		assert.equal("SECRET\n", fs.read(here:path "private/b"))
+	end)
+
+	root_it("prints no control character of that user's", function()
+		sh [[USER mkdir -m 755 "$(printf 'home/a\nb')"; (cd home/a?b; umask 77; touch key)
+			USER sh -c 'cd home; ln -s a?b/key link']]
+		assert.matches("home/a?b/key. If", select(2, fs.read(here:path "home/link")), 1, true)
+	end)
+
+	root_it("names the capability that it lacks to follow a link", function()
+		sh "echo x >public/open; USER ln -s ../public/open home/link"
+		for dropped, named in pairs { ["-setuid"] = "CAP_SETUID.", ["-setgid"] = "CAP_SETGID.",
+			["-setuid,-setgid"] = "CAP_SETUID and CAP_SETGID." } do
+			assert.matches("without " .. named, outcomes("setpriv --bounding-set=" .. dropped, [[
+				echo 'print(require "core.fs".read "home/link")' >say.lua; ./binary lua say.lua]]), 1, true)
+		end
 	end)
 
 	root_it("keeps its rights behind a link to a directory in which that user can write", function()
@@ -161,9 +179,10 @@ describe("root in another user's directory", function()
 		local pid = sh [[USER sleep 60 3<public >/dev/null 2>&1 &
 			until test "$(cat /proc/$!/comm) $(stat -c %u /proc/$!/fd)" = "sleep 4001"; do :; done
 			USER ln -s /proc/$!/fd home/staged; printf $!]]
-		local linked, direct = fs.write(here:path "home/staged/3/b", "x"), fs.read(("/proc/%s/fd/3/b"):format(pid))
+		local linked, direct, message = fs.write(here:path "home/staged/3/b", "x"), fs.read(("/proc/%s/fd/3/b"):format(pid))
 		sh("kill " .. pid)
 		assert.same({}, { linked, direct })
+		assert.matches("belongs to a process of uid 4001", message)
 	end)
 
 	root_it("reads a volume as the kubelet projects it", function()
@@ -293,10 +312,10 @@ describe("root and /proc", function()
 		assert.equal("denied denied ", outcomes("unshare -m", [[
 			mount -t tmpfs -o uid=65534,mode=755 none /proc
 			ln -s $PWD/private /proc/self; chown -h 65534 /proc/self
-			try /proc/self/b
+			try /proc/self/b || true # LeakSanitizer fails without /proc
 			chown 0 /proc; mkdir /proc/dir; ln -s /proc/dir/link /proc/trusted; ln -s $PWD/private /proc/dir/link
 			chown -hR 4001 /proc/dir
-			try /proc/trusted/b]]))
+			try /proc/trusted/b || true]]))
 	end)
 
 	root_it("enters another mount namespace through a second mount of it", function()

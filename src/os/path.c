@@ -45,7 +45,13 @@ struct extended_stat {
 	uint64_t attributes, before[8], btime[2], ctime[2], after[18];
 };
 
-static char explanation[NAME_MAX + 200];
+/* Why the last path had less than root's rights. */
+static struct {
+	enum { UNLIMITED, USERS_LINK, USERS_PROCESS, HARD_LINK } kind;
+	char link[2 * PATH_MAX];
+	uid_t uid;
+	bool assumed; /* root could take on that user's rights */
+} limit;
 
 static bool stop(int error)
 {
@@ -195,6 +201,12 @@ static struct user author_of(const struct walk *w, const struct stat *link, int 
 	return user_owner(link->st_uid != 0 || is_untouched(fd) ? link : &w->parent);
 }
 
+static void note_link(const struct path *p, uid_t uid)
+{
+	snprintf(limit.link, sizeof limit.link, "%s%s", p->base, p->name);
+	limit.uid = uid;
+}
+
 static bool act_as(struct walk *w, struct user user)
 {
 	struct path *p = w->path;
@@ -205,13 +217,11 @@ static bool act_as(struct walk *w, struct user user)
 		return p->actor.uid == user.uid || stop(EACCES);
 	p->actor = user;
 	w->origin = *w->rest ? (struct stat){ 0 } : w->parent;
-	fit(explanation, sizeof explanation,
-	    " (the link \"%s\" can be changed by uid %u, so root follows it with that user's "
-	    "rights; check where it leads, and remove it unless you made it)",
-	    p->name + w->entry, (unsigned)user.uid);
+	limit.kind = USERS_LINK;
+	note_link(p, user.uid);
 	user_credentials(user, &w->actor);
 	/* Without CAP_SETUID, path_enter fails unless the link ends in a directory of the user. */
-	user_assume(&w->actor);
+	limit.assumed = user_assume(&w->actor);
 	return true;
 }
 
@@ -219,7 +229,7 @@ static void act_as_root(struct walk *w)
 {
 	user_restore();
 	w->path->actor.uid = 0;
-	*explanation = '\0';
+	limit.kind = UNLIMITED;
 }
 
 /* fd is the link if another user can replace it, and otherwise -1. */
@@ -287,6 +297,10 @@ static bool pass(struct walk *w, struct stat *st, int *fd)
 	if (S_ISLNK(st->st_mode)) {
 		if (!in_proc(w) || (last && w->end == PATH_REPLACE))
 			return follow(w, st, *fd);
+		if (!p->actor.uid && p->holder.uid) {
+			limit.kind = USERS_PROCESS;
+			note_link(p, p->holder.uid);
+		}
 		if (p->actor.uid || p->holder.uid) /* it leads to whatever some process has open */
 			return stop(EACCES);
 		close_fd(fd);
@@ -330,7 +344,7 @@ bool path_resolve(const char *text, enum path_end end, struct path *p)
 	size_t n = strlen(text);
 
 	*p = (struct path){ .dir = AT_FDCWD };
-	*explanation = '\0';
+	limit.kind = UNLIMITED;
 	if (n == 0 || n >= PATH_MAX)
 		return stop(n ? ENAMETOOLONG : ENOENT);
 	if (!w.root && end != PATH_REPLACE) {
@@ -409,9 +423,7 @@ static int open_entered(const struct path *p, int flags, mode_t mode)
 	if (fd < 0 || !exposed || p->actor.uid || (flags & O_EXCL) || !may_be_planted(p, fd, flags))
 		return fd;
 	close(fd);
-	fit(explanation, sizeof explanation,
-	    " (it is a hard link in a directory that another user can change; replace it with a "
-	    "copy)");
+	limit.kind = HARD_LINK;
 	errno = EACCES;
 	return -1;
 }
@@ -440,7 +452,41 @@ struct user path_writer(const char *text)
 	return p.writer;
 }
 
+/* The link may have been planted, so the advice leaves the decision to the operator. */
+static void explain_link(char *text, size_t size)
+{
+	const char *slash = strrchr(limit.link, '/');
+	char real[PATH_MAX];
+	bool resolved = realpath(limit.link, real) != NULL;
+
+	fit(text, size,
+	    " (the link \"%s\" can be changed by uid %u, so root follows it only with that user's "
+	    "rights%s. %s leads to %s. If you know that to be the intended place, put its real "
+	    "path "
+	    "in the policy; otherwise remove the link)",
+	    slash ? slash + 1 : limit.link, (unsigned)limit.uid,
+	    limit.assumed ? "" : user_explain(), limit.link, resolved ? real : "a missing file");
+}
+
 const char *path_explain(int error)
 {
-	return error == EACCES || error == EPERM ? explanation : "";
+	static char text[1024];
+
+	if ((error != EACCES && error != EPERM) || limit.kind == UNLIMITED)
+		return "";
+	if (limit.kind == HARD_LINK)
+		return " (it is a hard link in a directory that another user can change; replace "
+		       "it "
+		       "with a copy)";
+	if (limit.kind == USERS_LINK)
+		explain_link(text, sizeof text);
+	else
+		fit(text, sizeof text,
+		    " (%s belongs to a process of uid %u, which decides where it leads; put the "
+		    "path that the file has outside that process in the policy)",
+		    limit.link, (unsigned)limit.uid);
+	for (char *c = text; *c; c++) /* another user chose these names */
+		if ((unsigned char)*c < ' ' || *c == '\x7f')
+			*c = '?';
+	return text;
 }

@@ -49,7 +49,8 @@ int path_open_mode(const char *text, int flags, mode_t mode, struct path *p);
  * For a process that is not root, that is nobody else. */
 struct user path_writer(const char *text);
 
-/* Return what to append to the message of a failure, if a link has limited root's rights. */
+/* Return what to append to the message of a failure, if a link has limited root's rights.  Call
+ * it after path_close. */
 const char *path_explain(int error);
 
 #endif

@@ -141,6 +141,22 @@ bool user_assume(const struct credentials *c)
 	return false;
 }
 
+const char *user_explain(void)
+{
+	/* Linux's structures of capget, version 3, for which libc has no header. */
+	uint32_t header[2] = { 0x20080522, 0 }, sets[6] = { 0 };
+	const uint32_t set_gid = 1 << 6, set_uid = 1 << 7;
+	uint32_t missing = syscall(SYS_capget, header, sets) == 0 ? ~sets[0] : 0;
+
+	if ((missing & set_uid) && (missing & set_gid))
+		return ", which it cannot take on without CAP_SETUID and CAP_SETGID";
+	if (missing & set_uid)
+		return ", which it cannot take on without CAP_SETUID";
+	if (missing & set_gid)
+		return ", which it cannot take on without CAP_SETGID";
+	return ", which it cannot take on here, as in a user namespace that lacks that user";
+}
+
 void user_restore(void)
 {
 	int error = errno;

@@ -38,6 +38,9 @@ bool user_controls(const struct credentials *c, const char *path, const struct s
 /* Access files as a user, in this thread, until user_restore.  Calls do not nest. */
 bool user_assume(const struct credentials *c);
 
+/* Return why user_assume fails, as a clause that follows "that user's rights". */
+const char *user_explain(void);
+
 /* End user_assume, if it is in force.  Preserves errno. */
 void user_restore(void);
 

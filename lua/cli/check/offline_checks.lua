@@ -16,7 +16,9 @@ local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
 local issuer = require "tls.issuer"
 local paths = require "util.paths"
+local proc = require "core.proc"
 local program = require "launch.program"
+local refused_link = require "report.refused_link"
 local standby = require "util.standby"
 local states = require "etcd.storage.state"
 local task = require "core.task"
@@ -173,6 +175,25 @@ local function check_backup_directory(found, policy)
 	end
 end
 
+local function written_paths(policy)
+	local store = policy.backup and tostring(policy.backup.to.what)
+	local list = { ["etcd.data_dir"] = policy.etcd.data_dir or nil, state_dir = policy.state_dir,
+		["the WAL directory"] = datadir.of(policy).wal_dir, ["backup.to"] = store and store:match "^/.*" or nil }
+	for _, output in ipairs(policy.output) do
+		if output.path ~= "-" then list["output " .. output.path] = output.path end
+	end
+	return list
+end
+
+-- A file that is only read needs no such check, since the error of the read names the link.
+local function check_links(found, policy)
+	local list = proc.uid() == 0 and written_paths(policy) or {}
+	for _, key in ipairs(check.sorted(list)) do
+		local message, advice = fork.call(list[key], refused_link.find, policy, list[key])
+		add(found.warnings, key, message and message .. (advice and "; " .. advice or ""))
+	end
+end
+
 local function run_validations(found, policy, deferred)
 	for _, name in ipairs(check.sorted(deferred.validations)) do
 		local result, message, code = deferred.validations[name] { standby = standby.is(policy) }
@@ -203,6 +224,7 @@ function offline_checks.run(policy)
 	check_settings(found, policy.etcd)
 	check_backup_directory(found, policy)
 	check_files(found, policy, deferred.files)
+	check_links(found, policy)
 	check_peer_certificate(found, policy)
 	check_programs(found, policy, deferred.programs)
 	return found

@@ -150,6 +150,40 @@ describe("root, in the directories of etcd's user,", function()
 		w:must_get("a", "key", "value")
 	end)
 
+	world.it("names the real path behind a link that leads out of that user's reach, and starts the data there", function(w)
+		found(w)
+		sh(w, "mv home/data disk; chown -R 0:0 disk; USER ln -s ../disk home/data")
+		local real = fs.realpath(w.root .. "/disk")
+		assert.matches("leads to " .. real .. ". If you know", command(w, 3, "run", { "--timeout=1" }):log(), 1, true)
+		local advice = ('write "%s" in the policy instead of "%s/home/data", and set state_dir = "%s/home/data.state"')
+			:format(real, w.root, w.root)
+		assert.matches(advice, command(w, 2, "check", { "--strict" }):log(), 1, true)
+		local report = w:beside("a", "diagnose")
+		report:exit(60)
+		assert.matches(advice, report:stdout(), 1, true)
+		assert.not_matches("chown", report:stdout())
+		w.machines.a.data = real
+		for _, policy in ipairs { { state_dir = ("%q"):format(w.root .. "/home/data.state") }, {} } do
+			assert.not_matches("the link", command(w, 0, "check", { policy = policy }):log())
+			w:boot("a", { policy = policy })
+			w:must_get("a", "key", "value")
+			w:stop "a"
+		end
+	end)
+
+	world.it("is warned by `check` of each directory and output behind such a link, and of no other link", function(w)
+		set_up(w)
+		sh(w, "mkdir disk; USER ln -s ../system home/out; USER ln -s ../disk home/data; chown 4001 disk")
+		assert.not_matches("the link", command(w, 0, "check"):log())
+		w.machines.a.wal = w.root .. "/home/out/wal"
+		w.policy.output = ("{ [%q] = 'env' }"):format(w.root .. "/home/out/file")
+		w.policy.backup = ("{ to = directory { path = %q } }"):format(w.root .. "/home/out/a/store")
+		local log = command(w, 0, "check", { policy = { state_dir = ("%q"):format(w.root .. "/home/out/state") } }):log()
+		for _, name in ipairs { "wal", "a/store", "state", "file" } do
+			assert.matches(('write "%s/%s"'):format(fs.realpath(w.root .. "/system"), name), log, 1, true)
+		end
+	end)
+
 	world.it("falls back without capabilities on a volume that fsGroup has opened to a group", function(w)
 		set_up(w)
 		sh(w, "mkdir etcd-bootstrap.root; chown -R 0 home")
