@@ -14,6 +14,12 @@ local function with_etcd(...)
 	return table.move(ETCD, 1, #ETCD, select("#", ...) + 1, { ... })
 end
 
+-- Repeats specs as root of a user namespace with this many IDs.
+local function in_user_namespace(ids, specs)
+	return { ("a user namespace with %d ID%s"):format(ids, ids > 1 and "s" or ""),
+		("tools/testing/user-namespace %d '/(%s)_spec'"):format(ids, table.concat(specs, "|")) }
+end
+
 ---@type TestTier[]
 return {
 	{
@@ -46,6 +52,11 @@ return {
 			"cli/commands/export", "docs/tasks", "backup/archive/archiver", "launch/redaction", "cli/input_files",
 			"tools/tools", "launch/sample_output", "integration/incidents/incomplete_data",
 			"integration/incidents/other_user", "templates/jobs",
+		},
+		commands = {
+			in_user_namespace(65536, { "etcd/fstab", "reconcile/replacing", "supervisor/supervising", "backup/schedule",
+				"restore/recover", "incidents/other_user", "core/links" }),
+			in_user_namespace(1, { "etcd/fstab", "reconcile/replacing", "supervisor/supervising", "backup/schedule" }),
 		},
 	},
 	{
