@@ -6,6 +6,7 @@ local fs = require "core.fs"
 local modules = require "config.modules"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
+local shipped = require "config.shipped"
 local source = require "util.source"
 local text_template = later "util.template.text"
 local textfile = require "util.textfile"
@@ -66,8 +67,8 @@ end
 function template.find(name)
 	if name:find "^/" then return from_file(name) end
 	local module = "templates." .. name
-	if not template.is_file(name) and modules.exists(module) then
-		local script = modules.find(module)
+	local script = not template.is_file(name) and modules.find(module)
+	if script or not template.is_file(name) and shipped.names[module] then
 		if script then modules.note_hidden(script, { script, table.unpack(text_paths(name)) }) end
 		local fine, made = pcall(modules.require, module)
 		if not fine then return usage("%s", guarded.raised(made)) end

@@ -172,7 +172,7 @@ function handover.resume(policy, state)
 		local data = datadir.read(datadir.of(policy))
 		return data.state == "empty" and not data.claim
 	end
-	if journal ~= state.dir .. JOURNAL then output.resume(policy.output, state.dir .. JOURNAL, outdated) end
+	if journal ~= state.dir .. JOURNAL then output.resume({}, state.dir .. JOURNAL, outdated) end
 	output.resume(policy.output, journal, outdated)
 end
 

@@ -49,9 +49,10 @@ end
 
 ---Creates that directory, and returns it. After a failure, returns the state directory.
 ---@param state_dir string
+---@param directory string?  if the caller has just determined it
 ---@return string
-function root_state.create(state_dir)
-	local directory = root_state.directory(state_dir)
+function root_state.create(state_dir, directory)
+	directory = directory or root_state.directory(state_dir)
 	if directory == state_dir then return state_dir end
 	local ok = fs.mkdir(directory, { mode = "0711" }) -- a wrapper may run etcd.previous as etcd's user
 	return ok and directory or state_dir
@@ -61,33 +62,33 @@ end
 -- since Kubernetes' fsGroup changes it. But only root can make a link that root owns. So the record is named after
 -- its digest, and counts if such a link has that name as its target. The record belongs to the volume's user, who may
 -- archive the volume.
-local function volume_prefix(state_dir)
-	return ("root-%s."):format(root_state.directory(state_dir):match "[^/]*$")
+local function volume_prefix(directory)
+	return ("root-%s."):format(directory:match "[^/]*$")
 end
 
-local function volume_name(state_dir, text)
-	return volume_prefix(state_dir) .. crypto.hex(crypto.sha256(text)) .. ".json"
+local function volume_name(directory, text)
+	return volume_prefix(directory) .. crypto.hex(crypto.sha256(text)) .. ".json"
 end
 
 -- Returns the paths of the records and links on the volume.
-local function list_volume(state_dir)
-	local prefix, list = volume_prefix(state_dir), {}
+local function list_volume(state_dir, directory)
+	local prefix, list = volume_prefix(directory), {}
 	for _, name in ipairs(fs.list(state_dir) or {}) do
 		if name:sub(1, #prefix) == prefix then table.insert(list, state_dir .. "/" .. name) end
 	end
 	return list
 end
 
-local function read_on_volume(state_dir, link)
+local function read_on_volume(state_dir, directory, link)
 	local name = privilege.readlink(link)
 	local text = name and fs.read(state_dir .. "/" .. name)
-	local record = text and name == volume_name(state_dir, text) and json.decode(text)
+	local record = text and name == volume_name(directory, text) and json.decode(text)
 	return record and format.check(record, link) and record or nil
 end
 
-local function write_on_volume(state_dir, record)
+local function write_on_volume(state_dir, directory, record)
 	local text = json.encode(record)
-	local name = volume_name(state_dir, text)
+	local name = volume_name(directory, text)
 	local path, link = state_dir .. "/" .. name, ("%s/%s.link"):format(state_dir, name)
 	fs.remove(link) -- after `chown -R`, it is no longer root's
 	local ok, message = fs.write(path, text, { mode = "0600", inherit = true })
@@ -97,44 +98,45 @@ local function write_on_volume(state_dir, record)
 	return ok and { [path] = true, [link] = true }, message
 end
 
----Returns the newest of root's records that no other user can have written, and its serial number.
+-- Returns whether a record on the volume should be written again, because only root can read it, as 0.8.0 left it.
+-- Root may lack CAP_CHOWN, so one attempt is enough.
+local function is_misowned(state_dir, on_volume)
+	return not written[state_dir] and tables.any(on_volume, function(path)
+		return path:find "%.json$" and (fs.stat(path) or {}).uid == 0 and (fs.stat(state_dir .. "/.") or {}).uid ~= 0
+	end)
+end
+
+---Returns the newest of root's records that no other user can have written, its serial number, and whether it should
+---be written again.
 ---@param state_dir string
----@return table?, integer
-function root_state.read(state_dir)
+---@param directory string?  as for `create`
+---@return table?, integer, boolean
+function root_state.read(state_dir, directory)
+	directory = directory or root_state.directory(state_dir)
 	local origin, newest, highest = {}, nil, 0
-	local own = state_file.read(root_state.directory(state_dir) .. RECORD, origin)
-	local records = { not origin.author and own or nil }
-	for _, path in ipairs(list_volume(state_dir)) do records[#records + 1] = read_on_volume(state_dir, path) end
+	local own = state_file.read(directory .. RECORD, origin)
+	local records, on_volume = { not origin.author and own or nil }, list_volume(state_dir, directory)
+	for _, path in ipairs(on_volume) do records[#records + 1] = read_on_volume(state_dir, directory, path) end
 	for _, record in ipairs(records) do
 		local serial = math.tointeger(record.serial) or 0
 		if serial > highest then newest, highest, record.serial = record, serial, nil end
 	end
-	return newest, highest
-end
-
----Returns whether a record on the volume should be written again, because only root can read it, as 0.8.0 left it.
----Root may lack CAP_CHOWN, so one attempt is enough.
----@param state_dir string
----@return boolean
-function root_state.is_misowned(state_dir)
-	return not written[state_dir] and tables.any(list_volume(state_dir), function(path)
-		return path:find "%.json$" and (fs.stat(path) or {}).uid == 0 and (fs.stat(state_dir .. "/.") or {}).uid ~= 0
-	end)
+	return newest, highest, is_misowned(state_dir, on_volume)
 end
 
 ---@param state_dir string
 ---@param record table
 ---@return true?, string?
 function root_state.write(state_dir, record)
+	local directory = root_state.directory(state_dir)
 	record = tables.copy(record)
-	record.serial = select(2, root_state.read(state_dir)) + 1
-	local directory = root_state.create(state_dir)
-	local lasts = directory ~= state_dir and state_file.write(directory .. RECORD, record)
+	record.serial = select(2, root_state.read(state_dir, directory)) + 1
+	local lasts = root_state.create(state_dir, directory) ~= state_dir and state_file.write(directory .. RECORD, record)
 		and (fs.stat(directory) or {}).device == (fs.stat(state_dir, { follow = true }) or {}).device
 	local current, message = {}, nil ---@type table?, string?
-	if not lasts then current, message = write_on_volume(state_dir, record) end
+	if not lasts then current, message = write_on_volume(state_dir, directory, record) end
 	if not current then return nil, message end
-	for _, path in ipairs(list_volume(state_dir)) do
+	for _, path in ipairs(list_volume(state_dir, directory)) do
 		if not current[path] then fs.remove(path) end
 	end
 	return true

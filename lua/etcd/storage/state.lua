@@ -153,16 +153,21 @@ local function load_copies(self, author, shared_only)
 	-- The author is saved too, or a user could have root save that user's values in a directory of root's.
 	self.author = author or self.memory.author
 	self.memory.author = self.author
-	local document = not shared_only and next(self.memory) and root_state.read(self.dir)
+	local document, _, misowned
+	if not shared_only and next(self.memory) then document, _, misowned = root_state.read(self.dir) end
 	self.copies = document and memory_of(document) or {}
-	local stored = document and (self.readonly or not root_state.is_misowned(self.dir))
-	self.copies_text = stored and json.encode(self.copies)
+	self.copies_text = document and (self.readonly or not misowned) and json.encode(self.copies)
+	for key, own in pairs(self.copies) do -- `recall` recognises root's own value by its identity
+		local shared = COPIED[key] == "latest" and self.memory[key]
+		if shared and json.encode(shared) == json.encode(own) then self.copies[key] = shared end
+	end
 end
 
 -- A failure costs only root's rights in a fallback.
 local function store_copies(self)
-	local text = self.copies and not self.readonly and root_state.needed(self.dir) and json.encode(self.copies)
+	local text = self.copies and not self.readonly and json.encode(self.copies)
 	if not text or text == self.copies_text or not self.copies_text and not next(self.copies) then return end
+	if not root_state.needed(self.dir) then return end
 	local _, message = root_state.write(self.dir, self.copies)
 	if message and not self.warned then
 		log.warn("cannot save root's own record of this start, so a fallback may not run as root: " .. message)
@@ -200,9 +205,7 @@ end
 function State:recall(key)
 	local value, kind = self.memory[key], self.author and COPIED[key]
 	local own = kind and self.copies[key]
-	if own and (kind == "fallback" or own == value or value and json.encode(own) == json.encode(value)) then
-		return guarded.copy(own)
-	end
+	if own and (kind == "fallback" or own == value) then return guarded.copy(own) end
 	if value == json.null then return nil end
 	if kind and value then return guarded.copy(value), self.author end
 	return guarded.copy(value)

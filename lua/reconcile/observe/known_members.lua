@@ -2,8 +2,9 @@
 -- may lack them, and only they can show that this node's member was removed.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
-local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
+local lazy = require "util.lazy"
+local database = lazy "etcd.storage.database"
 local net = require "core.net"
 local probing = require "standing.probing"
 local tables = require "util.tables"

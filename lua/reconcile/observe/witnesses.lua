@@ -7,8 +7,9 @@
 -- Without a record, every voter is presumed to be a witness, unless it may lack writes that another one has.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
-local consistency = require "facts.consistency"
 local etcd = require "core.etcd"
+local lazy = require "util.lazy"
+local consistency = lazy "facts.consistency"
 local tables = require "util.tables"
 
 local witnesses = {}

@@ -4,6 +4,7 @@ local fs = require "core.fs"
 local proc = require "core.proc"
 local root_state = require "etcd.storage.root_state"
 local scratch = require "spec.support.scratch"
+local states = require "etcd.storage.state"
 
 describe("root's record in another user's state directory", function()
 	local here, dir
@@ -24,6 +25,28 @@ describe("root's record in another user's state directory", function()
 		here:write("etcd-bootstrap.root", "")
 		for _, program in ipairs { ... } do assert(root_state.write(dir, { exec = { program } })) end
 	end
+
+	it("is located once for each write and each read", function()
+		write_on_volume "first"
+		local directory = spy.on(root_state, "directory")
+		local written, record = root_state.write(dir, { exec = { "second" } }), root_state.read(dir)
+		directory:revert()
+		assert.same({ true, { exec = { "second" } }, 2 }, { written, record, #directory.calls })
+	end)
+
+	it("vouches for the latest start only while the user's state has the same value", function()
+		write_on_volume()
+		local function recall_me()
+			return assert(states.open(dir, { readonly = true })):recall "me"
+		end
+		local state, me = assert(states.open(dir)), { name = "first", peer_urls = { "p" }, client_urls = { "c" } }
+		state:remember("me", me)
+		state:close()
+		assert.same({ me }, { recall_me() })
+		sh "sed -i s/first/other/ memory.json"
+		local changed, author = recall_me()
+		assert.same({ "other", 4001 }, { changed.name, author.uid })
+	end)
 
 	it("is the newest one, wherever an older one is put back", function()
 		write_on_volume "first"
