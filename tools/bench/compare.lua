@@ -1,5 +1,6 @@
 -- compare.lua - the CPU time of two binaries, measured in alternating pairs on a real cluster. Its nodes come from a
--- list in a file, or from an Auto Scaling group in moto.
+-- list in a file, or from an Auto Scaling group in moto. In the case `owned`, which needs root, the data and state
+-- directories belong to another user, as they do to etcd's.
 --
 --	etcd-bootstrap lua tools/bench/compare.lua TURNS PAIRS BINARY OTHER
 --
@@ -15,6 +16,7 @@ local world = require "spec.integration.world"
 
 local turns, count, binary, other = ...
 local SPARE = 4 -- addresses that the new nodes take in turn
+local OWNER = "4242:4242"
 
 local function median(list)
 	table.sort(list)
@@ -60,19 +62,26 @@ local function list_replacement(w, lost, new)
 	world.write(w:machine(new).list, json.encode { instances = instances })
 end
 
-local function measure_list(w, transport)
-	if transport == "TLS" then use_tls(w) end
+local function give_away(node)
+	world.succeed("mkdir", "-p", "-m", "700", node.data, node.data .. ".state")
+	world.succeed("chown", "-R", OWNER, node.data, node.data .. ".state")
+end
+
+local function measure_list(w, case)
+	if case == "TLS" then use_tls(w) end
 	w:founded "a b c"
 	w:stop "c"
+	if case == "owned" then give_away(w:machine "c") end
 	task.sleep(6) -- etcd refuses membership changes until its peers have been connected for 5 s
-	compare("restart, " .. transport, function() return run_node(w, "c") end)
+	compare("restart, " .. case, function() return run_node(w, "c") end)
 
 	-- Each new node replaces the one before. None starts etcd, so the cluster is ready for the next at once.
 	local lost, n = "c", 0
-	compare("replacement, " .. transport, function()
+	compare("replacement, " .. case, function()
 		n = n + 1
 		local name = "new" .. n
-		w:machine(name, { address = ("%s.%d"):format(w.net, 4 + n % SPARE) })
+		local node = w:machine(name, { address = ("%s.%d"):format(w.net, 4 + n % SPARE) })
+		if case == "owned" then give_away(node) end
 		list_replacement(w, lost, name)
 		lost = name
 		return run_node(w, name)
@@ -107,7 +116,7 @@ local function measure_aws(w)
 	end)
 end
 
-local MEASURE = { plain = measure_list, TLS = measure_list, AWS = measure_aws }
+local MEASURE = { plain = measure_list, owned = measure_list, TLS = measure_list, AWS = measure_aws }
 
 for case in (os.getenv "CASES" or "plain TLS AWS"):gmatch "%S+" do
 	local w = world.new()
