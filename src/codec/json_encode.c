@@ -41,6 +41,16 @@ static void put(struct writer *w, const char *s, size_t n)
 	w->n += n;
 }
 
+/* Return the length of the printable ASCII at the start that needs no escape. */
+static size_t verbatim(const char *s, size_t n)
+{
+	size_t i = 0;
+
+	while (i < n && s[i] >= ' ' && s[i] <= '~' && s[i] != '"' && s[i] != '\\')
+		i++;
+	return i;
+}
+
 static void write_string(struct writer *w, const char *s, size_t n)
 {
 	static const char plain[] = "\"\\\b\f\n\r\t", letters[] = "\"\\bfnrt";
@@ -49,8 +59,11 @@ static void write_string(struct writer *w, const char *s, size_t n)
 
 	put(w, "\"", 1);
 	for (size_t step; n > 0; s += step, n -= step) {
-		bool special = *s < ' ' || *s == '"' || *s == '\\';
-		const char *found = special ? memchr(plain, *s, sizeof plain - 1) : NULL;
+		step = verbatim(s, n);
+		put(w, s, step);
+		if (step > 0)
+			continue;
+		const char *found = memchr(plain, *s, sizeof plain - 1);
 
 		step = utf8_decode(s, n, &point);
 		if (step == 0)
