@@ -67,7 +67,7 @@ static void rebase(struct path *p, int dir, const char *name)
 		*p->base = '\0';
 	close_fd(&p->dir);
 	p->dir = dir;
-	snprintf(p->name, sizeof p->name, "%s", name);
+	memcpy(p->name, name, strlen(name) + 1);
 }
 
 static bool begin(struct walk *w)
@@ -88,7 +88,7 @@ static bool shift(struct walk *w)
 	w->entry = strlen(name);
 	if (w->entry + n + sizeof "./" > PATH_MAX)
 		return stop(ENAMETOOLONG);
-	snprintf(name + w->entry, PATH_MAX - w->entry, "%.*s", n ? (int)n : 1, n ? start : ".");
+	*(char *)mempcpy(name + w->entry, n ? start : ".", n ? n : 1) = '\0';
 	if (w->end == PATH_ENTRY && !end[strspn(end, "/")])
 		end = "";
 	memmove(w->rest, end, strlen(end) + 1);
