@@ -151,9 +151,7 @@ function precheck.recovery(run, f, cluster_id, usable)
 	local refusal = checks.refusal(job, "observed")
 	result.cluster_attempt = not (refusal or stop_all and gate_refusal(best)) and command_of(job) or nil
 	refusal = refusal or silent_majority(job)
-	-- A node with an earlier cluster's data is no voter. It may ignore the order, and --cluster would wait for it in vain.
-	local may_stall = not job.scope.pending and tables.any(job.scope.nodes, function(node) return not node.voter end)
-	result.cluster_command = not (refusal or may_stall or stop_all) and command_of(job) or nil
+	result.cluster_command = not (refusal or scope.may_stall(job.scope) or stop_all) and command_of(job) or nil
 	result.command = not job.scope.pending and command_of(job, "cluster") or nil
 	result.refusal = not result.command and refusal or nil
 	result.stop = (best.me.running or best.data_dir.locked) and not (f.supervisor or {}).running or nil

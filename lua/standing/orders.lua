@@ -187,13 +187,14 @@ function orders.majority(nodes, counts)
 	return counted > #missing or not missing[1], missing
 end
 
----Returns the limits that the order after this one inherits, so that a node can miss several.
+---Returns the limits that the order after this one inherits, so that a node can miss several. Most members have only
+---seen a committed order, but its limits are final, and their cluster's existence proves that it has completed.
 ---@param order Order?  the one that created the cluster
----@param cluster_id string
+---@param cluster_id string?
 ---@return table<string, LogPosition>
 function orders.inherited(order, cluster_id)
-	local kept = {}
-	for i, id in ipairs(order and order.complete and order.successor == cluster_id and check.sorted(order.limits) or {}) do
+	local kept, final = {}, order and (order.committed or order.complete) and order.successor == cluster_id
+	for i, id in ipairs(order and final and check.sorted(order.limits) or {}) do
 		kept[id] = order and (i < KEPT or id == order.cluster_id) and order.limits[id] or nil
 	end
 	return kept

@@ -59,7 +59,7 @@ function issuer.new(run, f, found, command, successor)
 	local order = {
 		id = crypto.hex(crypto.random(8)), cluster_id = cluster_id, successor = successor, command = command,
 		node = f.me.name, peer_url = f.me.peer_urls[1],
-		limits = pending and tables.copy(pending.limits) or orders.inherited(found.known.order, cluster_id),
+		limits = tables.copy(pending and pending.limits or found.inherited),
 	}
 	order.committed = pending and pending.committed
 	local known, own = orders.cancel(found.known, { pending and pending.id }), found.known.order

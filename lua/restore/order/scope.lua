@@ -23,6 +23,7 @@ local POLL_INTERVAL, RESPONSE_TIMEOUT = 0.1, 30 -- seconds
 ---@field known Orders  this node's, with the cancellations that its peers know
 ---@field issued string?  the ID of the last order that this node issued
 ---@field pending Order?  an earlier order that keeps the old cluster stopped
+---@field inherited table<string, LogPosition>  the limits of the order that created the old cluster
 
 -- Returns whether a cluster is known to have replaced another.
 ---@param cluster_id string?
@@ -132,14 +133,29 @@ function scope.of(run, f)
 	end
 	if not pending and stored and stored.order and stored.order.successor == cluster_id then known.order = stored.order end
 	cluster_id = cluster_id or pending and pending.cluster_id
+	local inherited = orders.inherited(known.order, cluster_id)
 	for _, node in ipairs(nodes) do
 		local order = other_order(f, node, cluster_id)
 		if order and (order.successor == cluster_id or has_replaced(f, known, cluster_id, order.cluster_id)) then
 			node.voter = false -- it has yet to join the old cluster
+			local void = tables.contains(known.cancelled, order.id)
+			inherited = (void or next(inherited)) and inherited or orders.inherited(order, cluster_id)
 		end
 	end
 	return { cluster_id = cluster_id, cluster = f.cluster, nodes = nodes, known = known, issued = issued,
-		pending = pending }
+		pending = pending, inherited = inherited }
+end
+
+---Returns whether a new order may wait in vain for a node with an earlier cluster's data. Such a node is sure to join
+---only if it has stopped for an order, and its log is within the limit that the new one inherits.
+---@param found OrderScope
+---@return boolean
+function scope.may_stall(found)
+	return not found.pending and tables.any(found.nodes, function(node)
+		local response = node.response or {}
+		local limit = response.stopped and response.order and found.inherited[response.order.cluster_id]
+		return not node.voter and not (limit and orders.within(response.stopped, limit))
+	end)
 end
 
 ---An uncommitted order reaches this node only after its issuer has stopped etcd. If the old cluster runs there again,
@@ -227,8 +243,7 @@ end
 local function other_cluster(run, f, found)
 	local old = found.cluster_id and etcd.decimal(found.cluster_id)
 	for _, cluster in ipairs(f.clusters) do
-		local replaced = is_stale(f, found.known, found.cluster_id, cluster)
-			or orders.inherited(found.known.order, found.cluster_id)[etcd.hex(cluster.id)]
+		local replaced = is_stale(f, found.known, found.cluster_id, cluster) or found.inherited[etcd.hex(cluster.id)]
 		local forked = replaced and not f.cluster and has_forked(run, etcd.hex(cluster.id), found.cluster_id)
 		if cluster.id ~= old and (forked or not replaced) then
 			return ("clusters %s and %s are both running on the listed nodes; stop the one that the clients do not use")

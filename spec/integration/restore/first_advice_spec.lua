@@ -192,6 +192,31 @@ describe("the first advice", function()
 		end)
 	end
 
+	world.it("recovers the successor of `restore --cluster` so that a node that is still stopped joins too", function(w)
+		history.configure(w)
+		kept.founded(w, "a b c")
+		local name = history.back_up(w, "a", "before")
+		w:must_put("a", "k", "accident")
+		local run = w:beside("a", "restore", { name, "--cluster", "--yes" })
+		w.machines.c.run:says("this node stops etcd", 60)
+		kept.kill(w.machines.c.run.pid, "STOP")
+		w.machines.b.run:says("promoting it", 60)
+		world.wait(function() return kept.ready(w, "b") end, 60, "b is a voter")
+		w:must_put("b", "first", "write")
+		run:kill "KILL"
+		w:kill "a"
+		w:list { { "a", state = "dead" }, "b", "c", desired = 2 }
+		kept.kill(w.machines.c.run.pid, "CONT")
+		w.machines.c.run:says("etcd is stopped, because", 60)
+		await_advice(w, "c", "recover.*` on node b")
+		local printed = world.wait(function() return (diagnosis(w, "b").next_step or {}).command end, 60, "a command on b")
+		assert.matches("recover .*%-%-cluster", printed)
+		confirm(w, "b", printed)
+		w:converge "b c"
+		w:must_get("c", "first", "write")
+		assert.equal(1, #w:asides "c")
+	end)
+
 	world.it("keeps a rollback whose node is terminated, although a survivor has missed the order", function(w)
 		history.configure(w)
 		kept.founded(w, "a b c")

@@ -125,6 +125,52 @@ describe("an order", function()
 		assert.is_true((orders.majority(found.nodes, function(node) return node.mine end)))
 	end)
 
+	describe("against a successor that a node has yet to join", function()
+		local LIMIT = { term = 2, index = 10 }
+
+		local function earlier(more)
+			return build.with({ id = "e", cluster_id = STALE, successor = CURRENT, command = "restore", node = "b",
+				peer_url = build.url "b", committed = true, limits = { [STALE] = orders.UNLIMITED } }, more)
+		end
+
+		-- Returns the scope on node a, which knows `own`, while node c is stopped for `held` with a log up to `index`.
+		local function scope_beside(own, held, index)
+			here:write("order.json", json.encode(own))
+			local f = facts(CURRENT, nil, held and stopped("c", held) or build.probe("c", "refused"))
+			if held then served[build.url "c"].stopped = { term = 2, index = index or 10 } end
+			return scope.of(run, f), f
+		end
+
+		-- Returns the limit that the new order sets for the older cluster's data.
+		local function limit(...)
+			local found, f = scope_beside(...)
+			return issuer.new(run, f, found, "recover", "3").order.limits[STALE]
+		end
+
+		it("releases that node, although this one has only seen the earlier order committed", function()
+			assert.same(orders.UNLIMITED, limit { order = earlier() })
+		end)
+
+		it("releases that node, although this one has joined without data and knows of no order", function()
+			assert.same(orders.UNLIMITED, limit({}, earlier()))
+		end)
+
+		it("gives up no data for an earlier order that was cancelled, or has no limit yet", function()
+			assert.is_nil(limit({ cancelled = { "e" } }, earlier()))
+			assert.is_nil(limit({}, earlier { committed = false }))
+			assert.is_nil(limit({}, earlier { successor = "4" }))
+		end)
+
+		it("would wait for that node in vain only if its log is beyond the limit, or no limit is known", function()
+			local held = earlier { committed = false, limits = {} }
+			local complete = { order = earlier { committed = false, complete = true, limits = { [STALE] = LIMIT } } }
+			assert.is_false(scope.may_stall((scope_beside({}, earlier()))))
+			assert.is_false(scope.may_stall((scope_beside(complete, held, 10))))
+			assert.is_true(scope.may_stall((scope_beside(complete, held, 11))))
+			assert.is_true(scope.may_stall((scope_beside({}, held))))
+		end)
+	end)
+
 	it("replaces this node's cluster in a recovery, even without a record of what that has replaced", function()
 		local f = facts(CURRENT, build.probe("b", "refused"), running("c", STALE))
 		f.recovery = { progress = {} }
