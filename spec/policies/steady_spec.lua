@@ -398,6 +398,9 @@ local TABLE = {
 	{ "17", "another has begun this founding, and no claim", { see = { "refused", begun "founding", "refused" } }, "wait" },
 	{ "20", "found = refused, not silent for long enough", { found = "refused", refused_since = 90 }, "wait" },
 	{ "20", "too few machines", { inventory = inventory({ "live", "live" }, { desired = 3 }), roll_call = called(answer "b") }, "wait" },
+	{ "20", "an instance is terminated and not replaced", { inventory = inventory { "live", "live", "dead" } }, "wait",
+		{ advice = "compare the instances that etcd-bootstrap status lists with the desired size (the policy key size, or the "
+			.. "provider's capacity), and start a new node for each missing one" } },
 	{ "20", "a machine is leaving", { inventory = inventory({ "live", "live", "live", "leaving" }, { desired = 3 }),
 		roll_call = called(answer "b", answer "c") }, "wait" },
 	{ "21", "the list is unknown", { inventory = false, inventory_why = "no answer" }, "wait" },

@@ -355,8 +355,9 @@ end
 
 local function default_advice(f, waiting)
 	if not waiting or not waiting[1] then
+		local too_few = f.founding and #f.founding.list < (f.desired or 0)
 		return f.inventory and "compare the instances that etcd-bootstrap status lists with the desired size (the policy key "
-			.. "size, or the provider's capacity)" or nil
+			.. "size, or the provider's capacity)" .. (too_few and ", and start a new node for each missing one" or "") or nil
 	end
 	local stopped, responding, refused = {}, {}, false
 	for _, node in ipairs(waiting) do
