@@ -11,6 +11,7 @@ local SEQUENCES = {
 	"supervise manual 3.6; stop b c; follow a latest",
 	"supervise manual 3.5; stop a b c; restore-on a 1; start b c",
 	"supervise manual 3.7; damage a b",
+	"supervise manual 3.6; order a 1 crash learner slow; wipe a",
 }
 
 describe("a sequence of faults and operator commands", function()

@@ -8,7 +8,7 @@
 ---@field patterns string[]  each must match the start of a printed note or violation, whose lines are joined by spaces
 ---@field step string?  the last step that is played, if other bugs end in the same violation
 
-local V0_3, V0_4, V0_5, V0_6, V0_7 = "536813d2", "72e3b77b", "3e816bb4", "245bbb58", "2cd1d6fc"
+local V0_3, V0_4, V0_5, V0_6, V0_7, V0_8 = "536813d2", "72e3b77b", "3e816bb4", "245bbb58", "2cd1d6fc", "2af27ca2"
 
 ---@type KnownBug[]
 return {
@@ -182,5 +182,10 @@ return {
 		finds = "A leader that has dropped writes is copied, and the advice is to repair the intact member.",
 		release = V0_7, settings = { SCENARIO = "divergence", SEED = 4 },
 		patterns = { "invariant intact member blamed: " },
+	},
+	{
+		finds = "A node stays stopped for `restore --cluster` after the new cluster was recovered without its first node.",
+		release = V0_8, settings = { SCENARIO = "disaster", SEED = 164 },
+		patterns = { "invariant 5 %(stopped node left behind%)" },
 	},
 }

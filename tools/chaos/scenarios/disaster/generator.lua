@@ -23,6 +23,14 @@ local EMERGENCIES = {
 	"stop Y; terminate X", "join X claim; terminate X Y",
 }
 
+-- The theme "issuer" combines each instant after the successor has begun with each way to lose the issuing node X.
+local INSTANTS = {
+	"order X 1 %s written", "order X 1 %s learner slow", "order X 1 %s promoted slow", "order X 1 %s joining slow",
+	"stop Z; order X 1 %s promoted", "order X 1 %s learner",
+}
+local LOSSES = { { "crash", "; terminate X" }, { "crash", "; wipe X" }, { "crash", "; replace X" }, { "crash", "" },
+	{ "abort", "" } }
+
 -- Returns up to `count` of the items, in their order.
 local function sample(list, count)
 	local chosen = table.move(list, 1, #list, 1, {})
@@ -244,10 +252,14 @@ local function opening(trial, seed)
 	return openings[seed % #openings + 1]
 end
 
-local function emergency(trial, seed)
+local function scripted(trial, script)
 	local names = lists.shuffled(fleet.names(trial:listed()), trial.size)
-	local text = EMERGENCIES[seed // 5 % #EMERGENCIES + 1]:gsub("%u", { X = names[1], Y = names[2], Z = names[3] })
-	return text:gmatch " ?([^;]+)"
+	return script:gsub("%u", { X = names[1], Y = names[2], Z = names[3] }):gmatch " ?([^;]+)"
+end
+
+local function lost_issuer(number)
+	local fault, afterwards = table.unpack(LOSSES[number % #LOSSES + 1])
+	return INSTANTS[number // #LOSSES % #INSTANTS + 1]:format(fault) .. afterwards
 end
 
 ---Returns an iterator over `length` steps. Each depends on the seed and on the state that the trial is in by then.
@@ -258,7 +270,8 @@ end
 function generator.steps(trial, seed, length)
 	local disabled, count, previous = {}, 0, ""
 	math.randomseed(seed)
-	if sequence.theme(seed) == "emergency" then return emergency(trial, seed) end
+	if sequence.theme(seed) == "emergency" then return scripted(trial, EMERGENCIES[seed // 5 % #EMERGENCIES + 1]) end
+	if sequence.theme(seed) == "issuer" then return scripted(trial, lost_issuer(seed // 15)) end
 	for _, name in ipairs(sample(FAULTS, #FAULTS - FAULTS_PER_SEED)) do disabled[name] = true end
 	if sequence.theme(seed) == "orders" then disabled.auth = math.random(2) == 1 end
 	disabled.replace = math.random(2) == 1

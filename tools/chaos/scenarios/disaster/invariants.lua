@@ -163,7 +163,8 @@ local function takeover_fault(past, change)
 	local loser, taker, origin = past.timelines[change.from], past.timelines[change.to], change.origin
 	if origin.drill then return "6 (a drill took the %s)" end
 	if not loser or loser.abandoned then return nil end
-	if origin.created < loser.origin.created then
+	local undated = origin.cause == "automatic restore" and taker -- `created` is only the earliest possible time
+	if undated and taker.first < loser.first or not undated and origin.created < loser.origin.created then
 		return not (taker and taker.may_take_back[change.entry]) and "6 (an older cluster took the %s)" or nil
 	end
 	if origin.heard[loser.id] then return "7 (%s taken from a cluster that had responded)" end

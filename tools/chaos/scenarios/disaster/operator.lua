@@ -10,6 +10,7 @@ local history = require "tools.chaos.scenarios.disaster.history"
 local invariants = require "tools.chaos.scenarios.disaster.invariants"
 local inventory = require "tools.chaos.scenarios.disaster.inventory"
 local lists = require "tools.chaos.lists"
+local ordered = require "tools.chaos.scenarios.disaster.ordered"
 local orders = require "tools.chaos.scenarios.disaster.orders"
 local shared = require "tools.chaos.operator"
 local staging = require "tools.chaos.scenarios.disaster.staging"
@@ -57,6 +58,12 @@ local function check_discard(trial, node)
 		trial:report(invariants.keeps_more_writes(past, own, kept))
 	end
 	trial:check()
+end
+
+local function check_follower(trial, node)
+	if not (trial.followers or {})[node] then return end
+	trial:report(invariants.violation("5 (stopped node left behind)",
+		"node %s has stopped for an order, but does not join the cluster that replaced its successor", node.name))
 end
 
 local function run_command(trial, node, arguments)
@@ -122,7 +129,13 @@ function acts.recover(trial, step)
 	local command = advice.parse(chosen and step.line .. " " .. follow.own_choice(trial) or step.line)
 	if not command then return false end
 	command.chosen = chosen
-	if command.wanted == "rejoin" then check_discard(trial, step.targets[1]) end
+	local node = step.targets[1]
+	if command.wanted == "rejoin" then
+		check_follower(trial, node)
+		check_discard(trial, node)
+	else
+		trial.followers = ordered.followers(trial, node.holds)
+	end
 	return true, follow.printed(trial, step, command)
 end
 

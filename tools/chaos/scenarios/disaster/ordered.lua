@@ -34,10 +34,10 @@ end
 
 ---Returns the order that a node has recorded, unless that is void.
 ---@param node DisasterNode
----@return {old: string?, successor: string}?
+---@return {old: string?, successor: string, committed: boolean?}?
 function ordered.held(node)
 	local order = (state_file(node, "order.json") or {}).order
-	return order and { old = order.cluster_id, successor = order.successor }
+	return order and { old = order.cluster_id, successor = order.successor, committed = order.committed }
 end
 
 ---Returns whether a node has recorded an order against its data.
@@ -46,6 +46,21 @@ end
 function ordered.has_order(node)
 	local held = ordered.held(node)
 	return held ~= nil and held.old == node.holds
+end
+
+---Returns the nodes that are still stopped for the committed order that created a cluster, unless another node has
+---older data too. Whatever is advised in place of that cluster must make them join.
+---@param trial DisasterTrial
+---@param id string?
+---@return table<DisasterNode, true>
+function ordered.followers(trial, id)
+	local followers = {}
+	for _, node in ipairs(trial:listed()) do
+		local held = ordered.has_order(node) and ordered.held(node)
+		followers[node] = held and held.committed and held.successor == id or nil
+		if not followers[node] and (node.holds or id) ~= id then return {} end
+	end
+	return followers
 end
 
 ---Returns the cluster ID in a node's newest timeline record.
@@ -113,8 +128,12 @@ function ordered.refused(trial, order, options)
 	end
 end
 
+-- A learner that has received nothing moves its data aside by itself, and `holds` shows that only after its next start.
 local function is_gone(trial, timeline)
-	return not trial.fleet:select(function(node) return node.listed and node.holds == timeline.id end)[1]
+	return not trial.fleet:select(function(node)
+		local data = node.listed and node.holds == timeline.id and datadir.read(datadir.at(node.data))
+		return data and data.state ~= "empty" and (not data.cluster_id or etcd.hex(data.cluster_id) == timeline.id)
+	end)[1]
 end
 
 ---Records a successful `restore --cancel`.

@@ -65,6 +65,17 @@ local STAGES = {
 	end,
 }
 
+-- The successor has taken a write, and a second node runs it, at least as a learner.
+function STAGES.learner(trial, order)
+	return STAGES.written(trial, order)
+		and any(others(trial, order.node), function(node) return client.cluster(node) == order.node.cluster end)
+end
+
+function STAGES.promoted(trial, order)
+	local list = STAGES.learner(trial, order) and client.call(order.node, "cluster/member/list", {})
+	return list and lists.filter(list.members, function(member) return not member.isLearner end)[2]
+end
+
 local FAULTS = {
 	abort = function(_, _, run) run:kill "KILL" end,
 	interrupt = function(_, _, run) run:kill "INT" end,
@@ -78,14 +89,31 @@ local FAULTS = {
 	end,
 }
 
-local function strike(trial, order, run, fault, stage)
-	local reached = assert(STAGES[stage], "unknown stage: " .. stage)
-	while not run.done and not reached(trial, order) do task.sleep(0.02) end
-	if run.done then return true end
-	trial:log("%s: %s at the stage %s", order.node.name, fault, stage)
-	run:kill "STOP"
-	assert(FAULTS[fault], "unknown fault: " .. fault)(trial, order.node, run)
-	run:kill "CONT"
+-- Returns whether the command is still running once a condition holds.
+local function outlasts(run, condition)
+	while not run.done and not condition() do task.sleep(0.02) end
+	return not run.done
+end
+
+-- Pauses the last of the other nodes as soon as it has stopped for the order, and returns it.
+local function hold_back(trial, order, run)
+	local node = table.remove(others(trial, order.node))
+	if not node or not outlasts(run, function() return order.is_held(node) and not fleet.etcd(node) end) then return end
+	trial.fleet:pause(node, "service")
+	return node
+end
+
+local function strike(trial, order, run, how)
+	local reached = assert(STAGES[how.stage], "unknown stage: " .. how.stage)
+	local slow = how.slow and hold_back(trial, order, run)
+	if outlasts(run, function() return reached(trial, order) end) then
+		trial:log("%s: %s at the stage %s", order.node.name, how.fault, how.stage)
+		trial:count("orders struck at", how.stage)
+		run:kill "STOP"
+		assert(FAULTS[how.fault], "unknown fault: " .. how.fault)(trial, order.node, run)
+		run:kill "CONT"
+	end
+	if slow then trial.fleet:resume(slow) end
 	return true
 end
 
@@ -107,14 +135,14 @@ local function check_voters(trial, order)
 end
 
 -- Runs the command once. Returns its exit status and output.
-local function attempt(trial, order, fault, stage)
-	local node = order.node
+local function attempt(trial, order, how)
+	local node, fault = order.node, how and how.stage and how.fault
 	local missing = fault == "cut" or fault == "peer" or not is_calm(trial) or any(trial:listed(), awaits_rejoin)
 	local timeout = missing and SHORT_TIMEOUT or TIMEOUT
 	local arguments = commands.with(commands.with(order.arguments, "--timeout", tostring(timeout)), "--yes")
 	node.order, node.commanded, order.open = order, true, true
 	local run = trial.fleet:spawn(node, table.unpack(arguments))
-	local striking = fault and task.spawn(strike, trial, order, run, fault, stage)
+	local striking = fault and task.spawn(strike, trial, order, run, how)
 	local status, _, output = trial:await_command(run, table.concat(arguments, " "), 50)
 	if striking then assert(striking:join()) end
 	node.commanded = nil
@@ -161,16 +189,17 @@ end
 ---@param trial DisasterTrial
 ---@param node DisasterNode
 ---@param wanted string  "recover", "file NAME", or as for commands.restore
----@param how {fault: string?, stage: string?, arguments: string[]?, printed: boolean?}  one of FAULTS strikes at one of
----STAGES; the fault "rival" means that another operator is at work. `printed`: the arguments come from `diagnose`
+---@param how {fault: string?, stage: string?, slow: boolean?, arguments: string[]?, printed: boolean?}  one of FAULTS
+---strikes at one of STAGES; the fault "rival" means that another operator is at work. `slow`: one node stops for the
+---order, and then does nothing until the fault. `printed`: the arguments come from `diagnose`
 ---@return integer, string
 function orders.issue(trial, node, wanted, how)
-	local fault, stage = how.fault, how.stage
+	local fault = how.fault
 	local previous, order = node.order, new_order(trial, node, wanted, how)
 	local cannot_commit = fault == "crash" and node.serving and is_calm(trial) and (client.alarms(node) or {})[1]
 	local before = { healthy = not fault and node.steady and not orders.open(trial) and is_calm(trial) and trial:healthy(),
 		steady = node.steady, at = task.now(), current = order.origin.parent ~= nil and not order.origin.parent.corrupt }
-	local status, output = attempt(trial, order, stage and fault, stage)
+	local status, output = attempt(trial, order, how)
 	if before.healthy and order.origin.cause == "restore NAME" and status ~= DONE then -- the machine may be overloaded
 		status, output = attempt(trial, order)
 	end

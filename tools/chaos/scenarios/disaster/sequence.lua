@@ -58,9 +58,9 @@ end
 
 ---Returns what a seed's steps concentrate on.
 ---@param seed integer
----@return "disks"|"partitions"|"staging"|"orders"|"emergency"
+---@return "disks"|"partitions"|"staging"|"orders"|"emergency"|"issuer"
 function sequence.theme(seed)
-	return seed % 5 == 1 and "emergency" or THEMES[seed % #THEMES + 1]
+	return seed % 5 == 1 and "emergency" or seed % 15 == 14 and "issuer" or THEMES[seed % #THEMES + 1]
 end
 
 ---Returns the setup of a seed. Consecutive seeds cycle through the combinations. Most seeds about the network run
@@ -70,7 +70,8 @@ end
 function sequence.setup(seed)
 	local function bit(n) return (seed >> n) & 1 end
 	local theme = sequence.theme(seed)
-	local supervised = theme == "orders" or theme == "emergency" or bit(0) ~= bit(2) or theme ~= "disks" and seed % 3 > 0
+	local supervised = theme == "orders" or theme == "emergency" or theme == "issuer" or bit(0) ~= bit(2)
+		or theme ~= "disks" and seed % 3 > 0
 	return { version = sequence.VERSIONS[seed % 4 + 1], command = supervised and "supervise" or "run",
 		restore = bit(1) == bit(3) and "auto" or "manual", marker = bit(0) ~ bit(1) ~ bit(4) == 1,
 		archive = supervised and seed % 7 < 4, schedule = supervised and theme == "staging", name = true,

@@ -226,12 +226,13 @@ local function is_supervised(node, trial)
 	return node.listed and fleet.running(node) and not fleet.is_paused(node) and trial.setup.command == "supervise"
 end
 
--- `order NODE... recover|latest|earlier|file|N [FAULT STAGE]`: the command with --cluster, on all these nodes at once.
--- orders.lua lists the faults, and the stages at which they can strike.
-steps.order = { requires = is_supervised, run = function(trial, nodes, which, fault, stage)
+-- `order NODE... recover|latest|earlier|file|N [FAULT STAGE [slow]]`: the command with --cluster, on all these nodes at
+-- once. orders.lua lists the faults, and the stages at which they can strike.
+steps.order = { requires = is_supervised, run = function(trial, nodes, which, fault, stage, pace)
 	local wanted = point(trial, which)
 	if not wanted then return end
-	if not nodes[2] then return orders.issue(trial, nodes[1], wanted, { fault = fault, stage = stage }) end
+	local how = { fault = fault, stage = stage, slow = pace == "slow" }
+	if not nodes[2] then return orders.issue(trial, nodes[1], wanted, how) end
 	assert(task.map(nodes, function(node) return (orders.issue(trial, node, wanted, { fault = "rival" })) end))
 end }
 

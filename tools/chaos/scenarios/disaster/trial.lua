@@ -30,6 +30,7 @@ local QUIET, SETTLE_TIMEOUT = 1.5, 12 -- seconds
 ---@field cancelled table<string, true>  the successors of cancelled orders
 ---@field orphan {node: DisasterNode, successor: string, since: number}?  see ordered.note_orphan
 ---@field uncancelled {successor: string, revision: integer}?  the recorded timeline that a `--cancel` was refused for
+---@field followers table<DisasterNode, true>?  see ordered.followers; as of the last advised restore or recovery
 ---@field writers table<DisasterNode, Task>
 ---@field skipped Writes?  what a diverged member lacks, while a majority contradicts it
 ---@field auth boolean?  authentication was enabled
