@@ -8,7 +8,7 @@
 -- SPDX-License-Identifier: MIT
 
 ---@alias Code "timeout"|"refused"|"unreachable"|"dns"|"tls"|"auth"|"denied"|"missing"|"conflict"|"throttled"|"http"|"parse"|"io"|"quorum"|"gate"|"spawn"|"cancelled"|"usage"|EngineCode
----@alias EngineCode "decrypt"|"full"|"unarchived"  no script sees or returns these
+---@alias EngineCode "decrypt"|"displaced"|"full"|"unarchived"  no script sees or returns these
 ---@alias Id string decimal, unsigned 64 bits
 
 ---@class Instance             a machine, as the provider tells of it
@@ -150,6 +150,7 @@
 ---@class DataDir
 ---@field state "empty"|"member"|"damaged"|"unknown"|"hidden"
 ---@field why string           for damaged and unknown
+---@field advice string?       unknown: what to do, if a volume or a record of the last start is missing
 ---@field path string?
 ---@field cluster_id Id?
 ---@field member_id Id?
@@ -169,6 +170,7 @@
 ---@field misconfigured boolean?  damaged, but a wrong path or a missing volume would explain it
 ---@field interrupted boolean?  empty: etcd created its database and stopped before it had a WAL
 ---@field elsewhere string?    another directory, with data that clients have written to an etcd of this machine; only where this one is empty
+---@field unverified string?   empty: the error of a read that could have shown data elsewhere
 ---@field unready string?      why the newer etcd that would start here must not start on it yet, though the cluster works
 ---@field read number          clock when it was read
 

@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local log = require "core.log"
+local states = require "etcd.storage.state"
 local task = require "core.task"
 local later = require "util.lazy"
 local actions = later "reconcile.apply.actions"
@@ -130,10 +131,12 @@ end
 
 -- (waits) A turn up to its step: looked, judged, told, and what the first step needs tried.
 ---@param run Run
----@return Turn|nil, string?, Code?  nil: as of turns.judge, or without a code where a rehearsal failed
+---@return Turn|nil, string?, Code?  nil: as of turns.judge, or without a code where a rehearsal failed.  With the code
+---"displaced", the caller must open the state again
 function turns.next(run)
 	local turn, why, code = turns.take(run)
 	if not turn then return nil, why, code end
+	if run.acts and states.is_displaced(run.state) then return nil, "the state directory was replaced", "displaced" end
 	turns.tell(run, turn)
 	local fit, unfit = rehearse(run, turn)
 	if not fit then return nil, unfit end

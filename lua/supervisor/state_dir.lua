@@ -59,6 +59,14 @@ function state_dir:acquire()
 	return self:adopt(store, message)
 end
 
+---Lets go of a directory that is no longer at its path, and acquires the one that is.
+---@return true?, string?, Code?
+function state_dir:reacquire()
+	self:close()
+	self.presence = nil
+	return self:acquire()
+end
+
 ---Unlocks the directory for another command, and continues with a read-only state.
 function state_dir:release()
 	self.store:close()

@@ -50,6 +50,33 @@ local function explain_waits(run)
 	end })
 end
 
+-- Returns the exit status, or nil if a volume has been mounted over the state directory.
+local function attempt(policy, options)
+	local state <close>, state_error = boot.memory_for(policy)
+	if not state then return fail(policy, state_error) end
+	local run <close>, status = boot.enter(policy, options, state, auto_restore)
+	if not run then return status or exit.FAILED end
+	explain_waits(run)
+	table.insert(run.observers, { deciding = function(f) return f.successor and generated_job.fence(run, f) end })
+	local settle = policy.exec and not options.no_exec and reconcile.settle or settle_together
+	while true do
+		local turn, why, code = settle(run)
+		if code == "displaced" then return nil end
+		if not turn then return fail(policy, why, code) end
+		if not turn.final or turn.plan.action == "fail" then return exit.give_up(run, turn) end
+		local record = policy.backup and origin.of(state, turn.facts.data_dir.cluster_id)
+		if record and record.kind ~= "bootstrap" then first_backup.delegate(run, turn.facts) end
+		local done, failure, cause = boot.hand_over(run, turn)
+		if done then return exit.OK end
+		if cause ~= "missing" then return fail(policy, failure) end
+		turn = { facts = turn.facts, plan = { action = "wait", reason = tostring(failure) }, action = "wait",
+			final = false }
+		reconcile.tell(run, turn)
+		if observe.left(run) <= 0 then return exit.give_up(run, turn) end
+		reconcile.pause(run)
+	end
+end
+
 ---@param policy Policy
 ---@param options cli.Options
 ---@return integer status
@@ -64,26 +91,8 @@ return function(policy, options)
 				:format(key))
 		end
 	end
-	local state <close>, state_error = boot.memory_for(policy)
-	if not state then return fail(policy, state_error) end
-	local run <close>, status = boot.enter(policy, options, state, auto_restore)
-	if not run then return status or exit.FAILED end
-	explain_waits(run)
-	table.insert(run.observers, { deciding = function(f) return f.successor and generated_job.fence(run, f) end })
-	local settle = policy.exec and not options.no_exec and reconcile.settle or settle_together
 	while true do
-		local turn, why, code = settle(run)
-		if not turn then return fail(policy, why, code) end
-		if not turn.final or turn.plan.action == "fail" then return exit.give_up(run, turn) end
-		local record = policy.backup and origin.of(state, turn.facts.data_dir.cluster_id)
-		if record and record.kind ~= "bootstrap" then first_backup.delegate(run, turn.facts) end
-		local done, failure, cause = boot.hand_over(run, turn)
-		if done then return exit.OK end
-		if cause ~= "missing" then return fail(policy, failure) end
-		turn = { facts = turn.facts, plan = { action = "wait", reason = tostring(failure) }, action = "wait",
-			final = false }
-		reconcile.tell(run, turn)
-		if observe.left(run) <= 0 then return exit.give_up(run, turn) end
-		reconcile.pause(run)
+		local status = attempt(policy, options)
+		if status then return status end
 	end
 end

@@ -13,6 +13,7 @@ local log = require "core.log"
 local guarded = require "util.guarded"
 local mounts = require "etcd.storage.mounts"
 local ownership = require "etcd.storage.ownership"
+local paths = require "util.paths"
 local root_state = require "etcd.storage.root_state"
 local shell = require "util.shell"
 local state_file = require "util.state_file"
@@ -25,6 +26,8 @@ local AS_OWNER = "; run etcd-bootstrap as root or as etcd's user"
 ---@field dir string
 ---@field readonly boolean?
 ---@field denied string?  why a read-only state could not be read
+---@field unreadable string?  why the journal, which may record a cluster, could not be read
+---@field package locked {path: string, identity: string}?  the directory, until it remembers a start
 ---@field package copies table?  root's, if another user can change the directory
 ---@field package author User?  who besides root may have written memory.json
 ---@field unusable string?  why it is read-only although the run would have locked it
@@ -124,6 +127,7 @@ local function load(self, name, shape, origin)
 		self.denied = self.denied or message
 	elseif problem and problem ~= "damaged" then
 		log.warn("continuing without an unreadable state file: " .. message)
+		if name == "journal.json" then self.unreadable = message end
 	elseif self.readonly then
 		log.warn(("the state file %s is damaged; etcd-bootstrap continues without its contents, and etcd's data is not "
 			.. "affected"):format(path))
@@ -181,10 +185,26 @@ function State:journal()
 	return self.record
 end
 
+---Returns whether the locked directory is no longer at its path, as when a waiting node's volume has been mounted over
+---it. The state must then be opened again. One that remembers a start stays valid, since etcd may be running.
+---@param self State
+---@return boolean
+function state.is_displaced(self)
+	return self.locked ~= nil and paths.identity(self.locked.path) ~= self.locked.identity
+end
+
+-- An unreadable journal is replaced only by one that records a cluster too.
+local function store_journal(self)
+	if self.unreadable and not (self.record.seen or self.record.clusters[1]) then return true end
+	return store(self, "journal.json", self.record)
+end
+
 -- Keep the journal and all that is to be remembered.
 ---@return true|nil, string?, Code?
 function State:save()
-	local fine, why, code = store(self, "journal.json", self.record)
+	if state.is_displaced(self) then return nil, self.dir .. " was replaced after it had been locked", "io" end
+	if self.memory.config then self.locked = nil end
+	local fine, why, code = store_journal(self)
 	if not fine then return nil, why, code end
 	fine, why, code = store(self, "memory.json", self.memory)
 	if not fine then return nil, why, code end
@@ -229,7 +249,7 @@ end
 function State:close()
 	if not self.lock then return end
 	local fine, why = self:save()
-	if not fine then log.warn("cannot update the state directory: " .. why) end
+	if not fine and not state.is_displaced(self) then log.warn("cannot update the state directory: " .. why) end
 	self.lock:close()
 	self.lock = nil
 end
@@ -275,6 +295,7 @@ function state.open(dir, o)
 	end
 	local origin = {}
 	self.record, self.memory = load(self, "journal.json", journal_of), load(self, "memory.json", memory_of, origin)
+	self.locked = self.lock and not self.memory.config and { path = dir, identity = paths.identity(dir) } or nil
 	load_copies(self, origin.author, o.shared_only)
 	self.texts = { ["journal.json"] = json.encode(self.record), ["memory.json"] = json.encode(self.memory) }
 	if self.unsupported and self.lock then -- saving would overwrite the newer file

@@ -128,6 +128,11 @@ local function propose(node, f)
 	return wanted, message, code
 end
 
+local function reacquire(state_dir)
+	local ok, message = state_dir:reacquire()
+	return ok and "retry" or "broken", message
+end
+
 ---@param node Supervisor
 ---@return string event, any detail
 function boot.work(node)
@@ -153,6 +158,7 @@ function boot.work(node)
 		incomplete_report.refresh(node)
 		local turn, message, code = reconcile.next(run)
 		if code == "usage" and services.policy.plaintext then return "plaintext", message end
+		if code == "displaced" then return reacquire(services.state_dir) end
 		if not turn then return "failed", message end
 		services.history:pass(turn, began)
 		incomplete_report.update(node, turn.facts.data_dir)
@@ -175,9 +181,9 @@ function boot.on_failed(node, message)
 	local run = assert(node.services.run)
 	intervention.request(node, message, function()
 		run.deadline = task.now() + runs.LONG_PASS_TIMEOUT
-		local turn = reconcile.next(run)
+		local turn, _, code = reconcile.next(run)
 		if turn and turn.plan.action == "fail" then node.person = turn.plan.reason end
-		return turn and turn.plan.action ~= "fail"
+		return turn and turn.plan.action ~= "fail" or code == "displaced"
 	end)
 end
 
