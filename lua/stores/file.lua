@@ -17,14 +17,18 @@ local LIMIT = 1 << 20 -- bytes of a marker
 local VERSIONS = 1000 -- each bootstrap writes two
 
 -- Whether the marker's directory exists and is mounted -> true | nil, message, code
-local function present(o)
+local function present(o, has_marker)
 	local dir = o.path:match "^(.*)/[^/]*$"
 	local stat, why, code = fs.stat(dir == "" and "/" or dir, { follow = true })
 	if not stat then return nil, ("the bootstrap marker's directory is unavailable: %s"):format(why), code end
-	local mountinfo
+	local fstab, mountinfo
+	fstab, why, code = fs.read "/etc/fstab"
+	if not fstab and code ~= "missing" and not has_marker and not o.mount then
+		return nil, ("cannot tell whether the volume of the bootstrap marker %s is mounted: %s"):format(o.path, why), code
+	end
 	mountinfo, why, code = fs.read "/proc/self/mountinfo"
 	if not mountinfo then return nil, why, code end
-	why = store.not_mounted(o, mountinfo, fs.read "/etc/fstab" or "")
+	why = store.not_mounted(o, mountinfo, fstab or "")
 	if why then return nil, ("cannot read the bootstrap marker %s: %s"):format(o.path, why), "missing" end
 	return true
 end
@@ -61,7 +65,7 @@ local function find(o)
 	local text, tag, code = newest(o.path)
 	if text == nil then return nil, tag, code end
 	local there, why
-	there, why, code = present(o)
+	there, why, code = present(o, text)
 	if not there then return nil, why, code end
 	return text, tag
 end
