@@ -23,8 +23,11 @@ local paths = require "util.paths"
 local private = require "util.private"
 local state_file = require "util.state_file"
 local tables = require "util.tables"
+local mounts = lazy "etcd.storage.mounts"
 local redaction = lazy "launch.redaction"
 local secrets = lazy "util.secrets"
+local unseen_data = lazy "launch.unseen_data"
+local volumes = lazy "etcd.storage.volumes"
 
 ---@class LocatorEntry  Its paths are absolute.
 ---@field state_dir string
@@ -35,7 +38,10 @@ local secrets = lazy "util.secrets"
 ---@field arguments string  a digest of --set and the policy's arguments
 ---@field variables string[]  the environment variables that the policy file mentions
 ---@field environment string  a digest of their values and the working directory
+---@field mounts table<string, string>?  by directory, the mount point of its volume
+---@field machine string?  with `mounts`: a digest of the host's machine ID
 ---@field file string?  where it was read
+---@field time number?  when it was written
 
 local locator = {}
 
@@ -57,7 +63,7 @@ end
 -- Anyone may be able to write beside the policy, as in /tmp, so that directory is `shared`.
 local function places(path)
 	path = absolute(path)
-	if path:match "^(.*)/" == "/dev" or path:find "^/dev/fd/" or path:find "^/proc/" then return {}, "" end
+	if not path or path:match "^(.*)/" == "/dev" or path:find "^/dev/fd/" or path:find "^/proc/" then return {}, "" end
 	local list, xdg, home = {}, getenv "XDG_STATE_HOME", getenv "HOME"
 	local packaged = fs.stat(PACKAGED, { follow = true })
 	list[#list + 1] = xdg and { dir = xdg .. "/etcd-bootstrap" }
@@ -75,37 +81,52 @@ local function is_complete(entry)
 end
 
 local function read(file, shared)
-	local stat = fs.stat(file)
-	if not stat or stat.type ~= "file" or shared and stat.uid ~= 0 and stat.uid ~= proc.uid() then return nil end
-	local entry, _, problem = state_file.read(file)
-	if problem and problem ~= "damaged" then return nil end
+	local stat, stat_error, code = fs.stat(file)
+	if not stat then return nil, stat_error, code end
+	if stat.type ~= "file" or shared and stat.uid ~= 0 and stat.uid ~= proc.uid() then return nil end
+	local entry, message, problem = state_file.read(file)
+	if problem and problem ~= "damaged" then return nil, message, problem end
 	if not entry or not is_complete(entry) then
 		if is_news(file, (fs.read(file))) then
 			log.warn(("ignoring the damaged file %s, which records where a node keeps its data"):format(file))
 		end
 		return nil
 	end
-	entry.file = file
-	return entry, stat.mtime
+	entry.file, entry.time = file, stat.mtime
+	return entry
 end
 
--- Returns the newest entry of each node, and all entries.
+-- Returns whether a failure to read in a place may hide an entry. It cannot if this user could never have written one.
+local function may_hide_entry(place, code)
+	if not code or code == "missing" then return false end
+	local path, stat = place.dir, fs.stat(place.dir)
+	while not stat and path:find "^.+/" do
+		path = path:match "^(.+)/"
+		stat = fs.stat(path)
+	end
+	if not stat or stat.type ~= "directory" and stat.type ~= "link" then return false end
+	if code ~= "denied" and not place.shared then return true end
+	if stat.type == "link" and not place.shared then stat = fs.stat(path, { follow = true }) or stat end
+	return stat.uid == proc.uid() and not mounts.read_only(fs.read "/proc/self/mountinfo" or "", path)
+end
+
+-- Returns the newest entry of each node, all entries, and an error that may hide one.
 local function entries(path)
 	local list, prefix = places(path)
-	local newest, times, all = {}, {}, {}
+	local newest, all, failure = {}, {}, nil
 	for _, place in ipairs(list) do
-		for _, name in ipairs(fs.list(place.dir) or {}) do
-			local entry, time
+		local names, message, code = fs.list(place.dir)
+		failure = failure or may_hide_entry(place, code) and message or nil
+		for _, name in ipairs(names or {}) do
 			if name:find(prefix, 1, true) == 1 and name:find "%.json$" then
-				entry, time = read(place.dir .. "/" .. name, place.shared)
+				local entry, read_error, problem = read(place.dir .. "/" .. name, place.shared)
+				failure = failure or may_hide_entry(place, problem) and read_error or nil
+				if entry and entry.time >= (newest[entry.peer_url] or entry).time then newest[entry.peer_url] = entry end
+				all[#all + 1] = entry
 			end
-			if entry and time >= (times[entry.peer_url] or 0) then
-				newest[entry.peer_url], times[entry.peer_url] = entry, time
-			end
-			all[#all + 1] = entry
 		end
 	end
-	return newest, all
+	return newest, all, failure
 end
 
 local function arguments_digest(args)
@@ -137,20 +158,33 @@ local function write(place, name, text)
 	return ok and file, message
 end
 
-local function write_entry(run, peer_url, member_id)
+local function machine_digest()
+	return digest("etcd-bootstrap\0" .. (fs.read("/etc/machine-id", 64) or ""))
+end
+
+local function by_absolute_path(points)
+	local result = {}
+	for dir, point in pairs(points or {}) do result[absolute(dir)] = point end
+	return next(result) and result or nil
+end
+
+-- Returns the set of the files that were written. One on the data's own volume is not enough, if another can be had.
+local function write_entry(run, peer_url, member_id, points)
 	local policy, variables = run.policy, mentioned_variables()
 	local list, prefix = places(policy.path)
 	local encoded, text = pcall(json.encode, {
 		state_dir = absolute(policy.state_dir), data_dir = absolute(run.place.path), wal_dir = absolute(run.place.wal_dir),
 		peer_url = peer_url, member_id = member_id, arguments = arguments_digest(policy.args), variables = variables,
-		environment = environment_digest(variables),
+		environment = environment_digest(variables), mounts = points, machine = points and machine_digest(),
 	})
-	local file, message = nil, not encoded and text or nil
+	local files, message = {}, not encoded and text or nil
 	for _, place in ipairs(encoded and list or {}) do
+		local file
 		file, message = write(place, prefix .. digest(peer_url) .. ".json", text .. "\n")
-		if file then break end
+		if file then files[file] = true end
+		if file and not (points and volumes.would_hide(run.place.path, policy.state_dir, place.dir)) then break end
 	end
-	return file, message
+	return files, not next(files) and message or nil
 end
 
 ---Records where a node keeps its data from now on, in place of its earlier entries. With etcd.data_dir = false, it only
@@ -158,15 +192,18 @@ end
 ---@param run Run
 ---@param peer_url string?
 ---@param member_id Id?
-function locator.record(run, peer_url, member_id)
+---@param points table<string, string>?  by directory, its mount point; nil keeps those of the earlier entry
+function locator.record(run, peer_url, member_id, points)
 	local policy = run.policy
 	local stat = peer_url and policy.path and fs.stat(policy.path, { follow = true })
 	if not stat or stat.type ~= "file" then return end
-	local file, message
-	if run.place.path then file, message = write_entry(run, peer_url, member_id) end
-	for _, entry in ipairs(select(2, entries(policy.path))) do
+	local files, message, newest, earlier = {}, nil, entries(policy.path)
+	if run.place.path then
+		files, message = write_entry(run, peer_url, member_id, by_absolute_path(points or (newest[peer_url] or {}).mounts))
+	end
+	for _, entry in ipairs(earlier) do
 		local own = entry.peer_url == peer_url or member_id and entry.member_id == member_id
-		if own and entry.file ~= file then fs.remove(entry.file) end
+		if own and not files[entry.file] then fs.remove(entry.file) end
 	end
 	if message and once.per_policy(run, "locator", true) then
 		log.warn(("cannot record where this node keeps its data, so a mistake in the policy could hide it: %s. Set "
@@ -234,10 +271,11 @@ end
 ---Returns, by peer URL, the nodes of a policy whose intact data is not where the policy now says.
 ---@param policy Policy
 ---@param data DataDir  what the policy's directory holds
+---@param newest table<string, LocatorEntry>?  by peer URL, if the caller has just read them
 ---@return table<string, Misplaced>
-function locator.misplaced(policy, data)
+function locator.misplaced(policy, data, newest)
 	local found, place = {}, datadir.of(policy)
-	for url, entry in pairs(policy.path and not data.locked and entries(policy.path) or {}) do
+	for url, entry in pairs(policy.path and not data.locked and (newest or entries(policy.path)) or {}) do
 		local other = datadir.at(entry.data_dir, entry.wal_dir)
 		local recorded = has_moved(policy, place, other) and datadir.read(other)
 		if recorded and outranks(recorded, data, locator.same_invocation(entry, policy.args)) then
@@ -274,41 +312,67 @@ function locator.explain(place, found)
 end
 
 -- One mistake, such as a lost `etcd` table, can change the port or the scheme together with the directory.
-local function own_misplaced(policy, data, peer_url)
-	local candidates, host = locator.misplaced(policy, data), (net.url(peer_url) or {}).host
+local function has_other_url(policy, entry, peer_url)
+	return (net.url(entry.peer_url) or {}).host == (net.url(peer_url) or {}).host
+		and locator.same_invocation(entry, policy.args)
+end
+
+local function own_misplaced(policy, data, peer_url, newest)
+	local candidates = locator.misplaced(policy, data, newest)
 	if candidates[peer_url] then return candidates[peer_url] end
 	for _, url in ipairs(check.sorted(candidates)) do
-		local same_host = (net.url(url) or {}).host == host
-		if same_host and locator.same_invocation(candidates[url].entry, policy.args) then return candidates[url] end
+		if has_other_url(policy, candidates[url].entry, peer_url) then return candidates[url] end
 	end
 end
 
-local function guarded(run, data)
-	local state = state_of(run)
-	state.stand_in = state.found and not state.may_join and { state = "unknown", path = data.path, read = data.read,
-		why = locator.explain(run.place, state.found), unused = false, locked = false } or nil
-	return state.stand_in or data
+-- A reboot can change the address. Other hosts and containers may share the place, and have the same directory.
+local function had_other_address(run, f, entry)
+	return entry.machine and entry.data_dir == absolute(run.place.path) and entry.machine == machine_digest()
+		and not tables.find(f.inventory and f.inventory.instances or {}, "peer_url", entry.peer_url)
 end
 
----Returns `data`, or an unknown directory if this node's data is elsewhere, as for a volume that is not mounted. The
----safety gate then permits no start, bootstrap or restore, and the roll call gets no answer.
+local function own_entry(run, f, newest)
+	local url, own = f.me.peer_urls[1], nil
+	if newest[url] then return newest[url] end
+	for _, entry in pairs(newest) do
+		local is_own = has_other_url(run.policy, entry, url) or had_other_address(run, f, entry)
+		if is_own and entry.time >= (own or entry).time then own = entry end
+	end
+	return own
+end
+
+local function guarded(run)
+	local state = state_of(run)
+	local why = state.found and locator.explain(run.place, state.found) or state.unseen and state.unseen.cause
+	state.stand_in = why and not state.may_join and { state = "unknown", path = state.data.path, read = state.data.read,
+		why = why, advice = state.unseen and state.unseen.advice or nil, unused = false, locked = false } or nil
+	return state.stand_in or state.data
+end
+
+---Returns `data`, or an unknown directory if this node's data is elsewhere, or may be on a volume that is not mounted.
+---The safety gate then permits no start, bootstrap or restore, and the roll call gets no answer.
 ---@param run Run
 ---@param f Facts
 ---@param data DataDir
 ---@return DataDir
 function locator.guard(run, f, data)
 	local state, url = state_of(run), f.me.peer_urls[1]
-	if data == state.stand_in then data = state.found.instead end
-	local fresh_start = f.rebootstrap and data.state == "empty"
-	state.found = url and not run.configured and not fresh_start and own_misplaced(run.policy, data, url) or nil
-	return guarded(run, data)
+	if data == state.stand_in then data = state.data end
+	state.data, state.found, state.unseen = data, nil, nil
+	if url and not run.configured and not data.locked and not (f.rebootstrap and data.state == "empty") then
+		local newest, _, failure = entries(run.policy.path)
+		state.found = own_misplaced(run.policy, data, url, newest)
+		state.unseen = not state.found and data.state == "empty"
+			and unseen_data.find(run, data, own_entry(run, f, newest), failure)
+	end
+	return guarded(run)
 end
 
 -- An outdated copy of the member must never start: it has forgotten votes and writes.
-local function may_join(found, cluster)
-	local data = found.instead
+local function may_join(state, cluster)
+	local data = state.data
 	return cluster ~= nil and cluster.strong == true and (data.state == "empty" or data.state == "hidden"
-		or data.state == "member" and data.member_id ~= found.data.member_id)
+		or data.state == "member" and data.member_id ~= state.found.data.member_id)
 end
 
 ---Lifts the guard for as long as a cluster has quorum without this node, which can then join from the policy's
@@ -319,13 +383,13 @@ end
 ---@return DataDir
 function locator.review(run, data, cluster)
 	local state = state_of(run)
-	state.may_join = state.found and may_join(state.found, cluster)
-	if not state.found then return data end
+	state.may_join = (state.found or state.unseen) and may_join(state, cluster)
+	if not state.found and not state.unseen then return data end
 	if state.may_join and run.acts and once.per_policy(run, "relocation", true) then
-		log.warn(("%s, but the policy key etcd.data_dir is now %s. The cluster has quorum, so this node joins without "
-			.. "that data"):format(last_ran(state.found), run.place.path))
+		log.warn((state.unseen and state.unseen.cause or ("%s, but the policy key etcd.data_dir is now %s")
+			:format(last_ran(state.found), run.place.path)) .. ". The cluster has quorum, so this node joins without that data")
 	end
-	return guarded(run, state.found.instead)
+	return guarded(run)
 end
 
 ---Returns what keeps the node from starting after the last pass.

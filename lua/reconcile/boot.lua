@@ -15,7 +15,6 @@ local history = lazy "reconcile.apply.history"
 local installer = lazy "etcd.storage.installer"
 local program = lazy "launch.program"
 local registration = lazy "reconcile.registration"
-local volumes = lazy "etcd.storage.volumes"
 local witnesses = require "reconcile.observe.witnesses"
 
 local boot = {}
@@ -93,10 +92,6 @@ function boot.hand_over(run, turn)
 	end
 	local made, why, code = handover.write(run, turn)
 	if not made then return nil, why, code end
-	if run.place.volumes and made.role == "member" and not run.state.readonly then
-		attempt(volumes.record, run.place, "cannot record which volume holds %s: %s. List that volume in /etc/fstab, so "
-			.. "that it is never taken for empty while it is not mounted")
-	end
 	if run.policy.register then registration.remind(run.policy) end
 	history.event(run, "output", turn.plan, { register = function() return registration.now(run) end })
 	return handover.become(run, turn, made)

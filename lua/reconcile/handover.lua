@@ -24,6 +24,7 @@ local redaction = later "launch.redaction"
 local root_state = require "etcd.storage.root_state"
 local succession = require "standing.succession"
 local tables = require "util.tables"
+local volumes = later "etcd.storage.volumes"
 
 local handover = {}
 
@@ -271,6 +272,19 @@ function handover.try(policy)
 	return true
 end
 
+-- Records which volumes hold the node's directories, and returns their mount points.
+local function record_volumes(run)
+	local place = run.place
+	local points = place.volumes and volumes.holding(place.path, place.wal, run.policy.state_dir)
+	if not points or run.state.readonly then return points end
+	local ok, why = volumes.record(place, points)
+	if not ok then
+		log.warn(("cannot record which volume holds %s: %s. List that volume in /etc/fstab, so that it is never taken for "
+			.. "empty while it is not mounted"):format(place.path, why))
+	end
+	return points
+end
+
 -- Writes the outputs and remembers the configuration -> Config | nil, message, code
 -- The code "missing" means that trying again may help: what is missing may still turn up.
 ---@param run Run
@@ -290,9 +304,10 @@ function handover.write(run, turn)
 	made.claimed = (run.no_exec or not run.policy.exec) and f.data_dir.claimed or nil
 	local ok, texts = output.write(told(run.policy, made), run.policy.output, how)
 	if not ok then return nil, texts .. (withheld or "") end
+	local points = made.role == "member" and record_volumes(run) or nil
 	if plan.action == "standby" or run.policy.last_good then return made end
 	if not run.supervisor then generated_job.report_unguarded(run, made, texts) end
-	if not f.me.running then locator.record(run, f.me.peer_urls[1], made.member_id) end
+	if not f.me.running then locator.record(run, f.me.peer_urls[1], made.member_id, points) end
 	if plan.action == "new" and made.cluster_id then -- an earlier cluster may have had the same ID
 		succession.forget(run.state)
 		origin.save(run.state,

@@ -128,6 +128,7 @@ end
 ---@field client boolean?  it neither joins nor evicts, and may run where the data directory is not visible
 ---@field accepts (fun(id: Id): boolean)?  whether a client uses a cluster that may be a neighbour's; by default it does
 ---@field reissues boolean?  it may replace an order, so the facts show none
+---@field restores boolean?  it is an operator's restore, which does not wait for the data of the node's last start
 ---@field reports_tls boolean?  it reports unusable TLS files itself
 ---@field reports_expiry boolean?  it reports the expiry of certificates itself
 ---@field extension Extension?
@@ -145,6 +146,7 @@ function runs.command(policy, options, purpose)
 	run.issues, run.thorough, run.reports_tls = not state.readonly, not purpose.quick, purpose.reports_tls
 	run.extension, run.records, run.reissues = purpose.extension, purpose.records, purpose.reissues
 	run.reports_expiry, run.client, run.accepts = purpose.reports_expiry, purpose.client, purpose.accepts
+	run.restores = purpose.restores
 	return run, runs.warn(run)
 end
 

@@ -167,7 +167,11 @@ causes.TABLE = {
 		meaning = "The local etcd is not a voter with quorum.",
 		runbook = NODE, severity = "warning", logged = false,
 		explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE),
-		variants = { hung = { symptom = true }, starting = {}, waiting = {}, peers = {} }, -- peers: only for other nodes
+		variants = {
+			hung = { symptom = true }, starting = {}, waiting = {}, peers = {}, -- peers: only for other nodes
+			data = { severity = "critical", leads = true, -- the other nodes may lack their volumes too
+				explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE, ANY_WAIT, { "port-closed" }) },
+		},
 	},
 	["not-started"] = {
 		meaning = "Nothing prevents etcd from starting on this node, but it is not running.",

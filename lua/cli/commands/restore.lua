@@ -132,7 +132,7 @@ local function restore_node(policy, options)
 	if not state then return exit.failed(state_error) end
 	local repaired, repair_error = installer.repair(datadir.of(policy))
 	if not repaired then return abort(exit.FAILED, repair_error) end
-	local run <close>, f = common.observe(policy, options, state)
+	local run <close>, f = common.observe(policy, options, state, { restores = true })
 	local job, abandon_old_directory = { form = "node", run = run, facts = f, options = options }, locator.waive(run, f)
 	local message, status = checks.refusal(job, "observed")
 	if not message then job.choice, message, status = request.resolve(run, f, options) end
@@ -147,7 +147,7 @@ end
 local function restore_cluster(policy, options)
 	local state = assert(states.open(policy.state_dir, { readonly = true }))
 	if state.denied then return abort(exit.FAILED, "run this command as root, or as the service's user") end
-	local run <close>, f = common.observe(policy, options, state)
+	local run <close>, f = common.observe(policy, options, state, { restores = true })
 	local earlier = replacement.started(run, f, options)
 	if earlier then
 		log.info(("this restore has already started cluster %s, so it is not repeated"):format(earlier.cluster_id))

@@ -290,23 +290,31 @@ end
 -- setting, and has yet to move the log -> message | nil
 local function left_behind(place)
 	local usual = place.path .. "/member/wal"
-	if not place.wal_dir or not wal.segments(fs.list(usual) or {})[1] then return nil end
+	if not place.wal_dir then return nil end
+	local names, why, code = fs.list(usual)
+	if not names then return code ~= "missing" and why or nil end
+	if not wal.segments(names)[1] then return nil end
 	return ("the configured WAL directory %s has no WAL, but %s has one. If that WAL is current, move its files "
 		.. "to the configured directory. Otherwise mount the WAL volume"):format(place.wal, usual)
 end
 
 -- Where else an etcd of this machine has kept what clients have written to it, while this directory is empty: where
 -- ETCD_DATA_DIR in the environment says, or in a directory below, as Debian's does in /var/lib/etcd/default
--- -> path | nil
+-- -> path | nil, the error of a read that may hide one.  A directory that this user cannot enter, such as lost+found,
+-- shows no database.
 local function data_elsewhere(place)
-	local others = { os.getenv "ETCD_DATA_DIR" }
-	for _, name in ipairs(fs.list(place.path) or {}) do
+	local others, names, why, code = { os.getenv "ETCD_DATA_DIR" }, fs.list(place.path)
+	local unread = code ~= "missing" and why or nil
+	for _, name in ipairs(names or {}) do
 		local is_own = name:find "^member" or name:find "^restoring%."
 		if not is_own then table.insert(others, place.path .. "/" .. name) end
 	end
 	for _, other in ipairs(others) do
-		if db.written(datadir.at(other).database) then return other end
+		local database = datadir.at(other).database
+		if db.written(database) then return other end
+		unread = unread or fs.stat(database) and db.read_error(database)
 	end
+	return nil, unread
 end
 
 -- -> state, why; what else there is goes into dir
@@ -341,7 +349,7 @@ local function look(place, dir, last)
 	if is_log then
 		return "damaged", ("%s has .wal files, but none is named like a WAL segment (SEQUENCE-INDEX.wal)"):format(place.wal)
 	end
-	local unmounted = volumes.missing(place)
+	local unmounted, unverified = volumes.missing(place)
 	if unmounted then return "unknown", unmounted end
 	local elsewhere = left_behind(place)
 	if elsewhere then return "unknown", elsewhere end
@@ -360,7 +368,8 @@ local function look(place, dir, last)
 	dir.staged = dir.claim and dir.claim.backup and installer.staged(place, dir.claim.cluster_id)
 	-- etcd removes the claim just before it renames WAL.tmp. One that exits for lack of peers leaves only the database.
 	dir.interrupted = database and not dir.claim and fs.stat(place.wal .. ".tmp") ~= nil or nil
-	dir.elsewhere = data_elsewhere(place)
+	dir.elsewhere, dir.unverified = data_elsewhere(place)
+	dir.unverified = unverified or dir.unverified
 	return "empty", ""
 end
 

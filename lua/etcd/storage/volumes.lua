@@ -10,19 +10,30 @@ local state_file = require "util.state_file"
 local volumes = {}
 
 local function read_mountinfo()
-	return (fs.read("/proc/self/mountinfo", 16 << 20))
+	return fs.read("/proc/self/mountinfo", 16 << 20)
+end
+
+---Returns the mount points of the volumes that hold these directories. One on the root file system has no entry.
+---@param ... string
+---@return table<string, string>?  nil if the mount table cannot be read
+function volumes.holding(...)
+	local mountinfo, points = read_mountinfo(), {}
+	if not mountinfo then return nil end
+	for _, path in ipairs { ... } do
+		local resolved = fs.realpath(path)
+		points[path] = resolved and mounts.holding(mountinfo, resolved)
+	end
+	return points
 end
 
 ---Records the volumes that hold the data and WAL directories now.
 ---@param place table
+---@param holding table<string, string>?  from `volumes.holding`, if the caller has it
 ---@return true?, string?, Code?
-function volumes.record(place)
-	local mountinfo, points = read_mountinfo(), {}
-	if not mountinfo then return true end
-	for _, path in ipairs { place.path, place.wal } do
-		local resolved = fs.realpath(path)
-		points[path] = resolved and mounts.holding(mountinfo, resolved)
-	end
+function volumes.record(place, holding)
+	holding = holding or volumes.holding(place.path, place.wal)
+	if not holding then return true end
+	local points = { [place.path] = holding[place.path], [place.wal] = holding[place.wal] }
 	local before, message, problem = state_file.read(place.volumes)
 	if problem == "unsupported" then return nil, message end
 	local encoded, text = pcall(json.encode, { mounts = points })
@@ -35,36 +46,74 @@ function volumes.record(place)
 	return true
 end
 
-local function missing_since_start(place, mountinfo)
-	local record, message, problem = state_file.read(place.volumes)
-	if problem == "unsupported" then return message end
-	local points = record and type(record.mounts) == "table" and record.mounts or {}
-	for _, path in ipairs { place.path, place.wal } do
-		local point = points[path]
-		if type(point) == "string" and mounts.holding(mountinfo, point) ~= point then
-			return ("%s held etcd's data at the last start and is not mounted; mount it. If that volume is lost, mount "
-				.. "an empty one there, or delete %s to continue without it"):format(point, place.volumes)
-		end
-	end
+-- Returns "is not mounted", or why that is unknown, unless `is_mounted` holds for the mount table. Without that table,
+-- only a file system of its own shows that a volume is mounted.
+local function absence(point, is_mounted)
+	local mountinfo, message = read_mountinfo()
+	if mountinfo then return not is_mounted(mountinfo) and "is not mounted" or nil end
+	local inside, above = fs.stat(point, { follow = true }), fs.stat(point .. "/..", { follow = true })
+	if inside and above and inside.device ~= above.device then return nil end
+	return ("may not be mounted (%s)"):format(message)
 end
 
 local function from_root(path)
 	return path:find "^/" and path or paths.resolved(paths.absolute(path) or path)
 end
 
----Returns a message if a volume that may hold etcd's data is not mounted.
----@param place table
----@return string?
-function volumes.missing(place)
-	local expected = mounts.expected(fs.read("/etc/fstab", 1 << 20) or "", from_root(place.path), from_root(place.wal))
-	local mountinfo = (expected[1] or place.volumes and fs.stat(place.volumes)) and read_mountinfo()
-	if not mountinfo then return nil end
-	for _, dir in ipairs(expected) do
-		if mounts.missing({ fs.realpath(dir) or dir }, mountinfo) then -- `mount` follows symbolic links
-			return ("%s is in /etc/fstab and is not mounted, but may hold etcd's data; mount it"):format(dir)
+---Tells whether the volume that once held a directory is missing. One that is mounted at a point above it could only
+---have been hidden by it, but any other that holds the directory now has taken its place, as in a container.
+---@param point string
+---@param dir string
+---@return string?  "is not mounted", or why that is unknown
+function volumes.absence(point, dir)
+	return absence(point, function(mountinfo)
+		if mounts.holding(mountinfo, point) == point then return true end
+		local now = mounts.holding(mountinfo, paths.resolved(from_root(dir)))
+		return now ~= nil and point:sub(1, #now + 1) ~= now .. "/"
+	end)
+end
+
+---Returns whether a record would be missing together with the data and state directories, with nothing to show it.
+---@param data_dir string
+---@param state_dir string
+---@param record string  its directory
+---@return boolean
+function volumes.would_hide(data_dir, state_dir, record)
+	local points = volumes.holding(data_dir, state_dir, record) or {}
+	local point = points[record]
+	return point ~= nil and points[data_dir] == point and points[state_dir] == point
+		and not mounts.expected(fs.read("/etc/fstab", 1 << 20) or "", from_root(data_dir))[1]
+end
+
+local function missing_since_start(place)
+	local record, message, problem = state_file.read(place.volumes)
+	if problem == "unsupported" then return message end
+	if problem and problem ~= "missing" and problem ~= "damaged" then return nil, fs.stat(place.volumes) and message end
+	local points = record and type(record.mounts) == "table" and record.mounts or {}
+	for _, path in ipairs { place.path, place.wal } do
+		local point = points[path]
+		local absent = type(point) == "string" and volumes.absence(point, path)
+		if absent then
+			return ("%s held etcd's data at the last start and %s; mount it. If that volume is lost, mount an empty one "
+				.. "there, or delete %s to continue without it"):format(point, absent, place.volumes)
 		end
 	end
-	return place.volumes and missing_since_start(place, mountinfo)
+end
+
+---Returns a message if a volume that may hold etcd's data is not mounted. Otherwise, the second result is the error of
+---a file that could have named such a volume.
+---@param place table
+---@return string? missing, string? unreadable
+function volumes.missing(place)
+	local fstab, message, code = fs.read("/etc/fstab", 1 << 20)
+	for _, dir in ipairs(mounts.expected(fstab or "", from_root(place.path), from_root(place.wal))) do
+		local point = fs.realpath(dir) or dir -- `mount` follows symbolic links
+		local absent = absence(point, function(mountinfo) return not mounts.missing({ point }, mountinfo) end)
+		if absent then return ("%s is in /etc/fstab and %s, but may hold etcd's data; mount it"):format(dir, absent) end
+	end
+	local missing, unreadable
+	if place.volumes then missing, unreadable = missing_since_start(place) end
+	return missing, not fstab and code ~= "missing" and message or unreadable
 end
 
 return volumes

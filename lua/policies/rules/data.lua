@@ -223,6 +223,8 @@ end
 ---@return Plan?
 function data.unreadable(f)
 	if f.data_dir.state ~= "unknown" then return nil end
+	local advice = f.data_dir.advice
+	if advice then return plan.wait(("%s. %s"):format(f.data_dir.why, advice), { advice = advice }) end
 	return plan.wait("cannot read the data directory: " .. f.data_dir.why,
 		{ advice = ("Check that the data directory %s is mounted and readable by the service's user")
 			:format(f.data_dir.path) })

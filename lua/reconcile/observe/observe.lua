@@ -211,7 +211,8 @@ end
 -- (waits) Ask every address, and call the roll where nothing but empty disks may be there.  A machine that waits to
 -- join answers it too, so that nobody takes it for a member that is gone.
 local function ask(run, f)
-	local store = has_no_data(f.data_dir) and run.policy.marker -- a store that hangs must not delay a node with data
+	-- A store that hangs must not delay a node with data. One that the locator guards may yet join in this pass.
+	local store = (has_no_data(f.data_dir) or f.data_dir.state == "unknown") and run.policy.marker
 	local marking = store and task.spawn(marker.look, store, machines.patience(run))
 	local saw_quorum = state_of(run).saw_quorum
 	local founds = f.found == "rollcall" and not saw_quorum

@@ -88,7 +88,7 @@ local function take_over(job, query, furthest)
 	local ok
 	if node then ok, message = installer.repair(job.run.place) end
 	if not node or not ok then return abort(exit.FAILED, message) end
-	local run <close> = runs.command(policy, job.options, { state = node.state })
+	local run <close> = runs.command(policy, job.options, { state = node.state, restores = true })
 	local _ <close> = issuer.alert(run, job.scope.cluster, job.facts.data_dir.member_id)
 	job.run, job.facts = run, observe.after_election(run)
 	local status, id = replace(job, node, query, furthest)
