@@ -29,6 +29,11 @@ return {
 		patterns = { "invariant 8 %(writes lost%): %S+ acknowledged a write for cluster %x+, not" },
 	},
 	{
+		finds = "Nodes without their hand-mounted volumes bootstrap an empty cluster.",
+		release = V0_8, settings = { SCENARIO = "missing_volume", SEED = 1, STEPS = 1 },
+		patterns = { "invariant 11 %(second cluster%): %S+ creates a cluster" },
+	},
+	{
 		finds = "A restore to a time holds later writes.",
 		release = V0_3, settings = { SCENARIO = "point_in_time", SEED = 4, STEPS = 3, ETCD = "etcd-3.6" },
 		patterns = { "error: .*%-%-to%-time .*but revision %d+ was written later" },

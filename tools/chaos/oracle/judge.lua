@@ -58,6 +58,9 @@ function judge.view(truth, view)
 	end)
 	local stopped_side = names_fork and truth.forked and evidence.clusters(truth) < 2 -- its backups and its name remain
 	if stopped_side then table.insert(faults, "an earlier fork") end
+	local both_unmounted = me.faults.unmounted
+		and lists.any(truth.nodes, function(node) return node ~= me and node.faults.unmounted end)
+	if both_unmounted then table.insert(faults, "another node's volume") end -- this node sees only that it is down
 	if not faults[1] then return judge.quiet(view, "on a healthy cluster") end
 	for _, problem in ipairs(view.problems) do
 		local reason = causes.refute(truth, me, problem)
