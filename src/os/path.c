@@ -462,8 +462,7 @@ static void explain_link(char *text, size_t size)
 	fit(text, size,
 	    " (the link \"%s\" can be changed by uid %u, so root follows it only with that user's "
 	    "rights%s. %s leads to %s. If you know that to be the intended place, put its real "
-	    "path "
-	    "in the policy; otherwise remove the link)",
+	    "path in the policy; otherwise remove the link)",
 	    slash ? slash + 1 : limit.link, (unsigned)limit.uid,
 	    limit.assumed ? "" : user_explain(), limit.link, resolved ? real : "a missing file");
 }
@@ -476,8 +475,7 @@ const char *path_explain(int error)
 		return "";
 	if (limit.kind == HARD_LINK)
 		return " (it is a hard link in a directory that another user can change; replace "
-		       "it "
-		       "with a copy)";
+		       "it with a copy)";
 	if (limit.kind == USERS_LINK)
 		explain_link(text, sizeof text);
 	else
