@@ -216,7 +216,9 @@ static bool act_as(struct walk *w, struct user user)
 	if (p->actor.uid)
 		return p->actor.uid == user.uid || stop(EACCES);
 	p->actor = user;
-	w->origin = *w->rest ? (struct stat){ 0 } : w->parent;
+	w->origin = w->parent;
+	if (*w->rest)
+		w->origin = (struct stat){ 0 };
 	limit.kind = USERS_LINK;
 	note_link(p, user.uid);
 	user_credentials(user, &w->actor);
