@@ -241,6 +241,8 @@ describe("root at another user's link to something beside it", function()
 		if not os.execute "unshare -m true 2>/dev/null" then pending "needs a mount namespace" end
 		sh(KEYS .. "USER ln -s key home/link")
 		assert.equal("ok denied ", outcomes("unshare -m", "try home/link; mount --bind private/b home/key; chmod 600 home/key; try home/link"))
+		sh "mkdir second; chmod 600 home/key; USER ln -s ../second/key home/covered"
+		assert.equal("denied ", outcomes("unshare -m", "mount --bind home second; mount --bind private/b home/key; try home/covered"))
 	end)
 
 	root_it("does not read a file that chattr holds in place", function()

@@ -34,6 +34,7 @@ struct walk {
 	size_t entry;        /* where the current component begins in path->name */
 	struct stat parent;  /* the directory that holds this component */
 	struct stat origin;  /* the directory of the actor's link, if that was the last component */
+	long origin_mount;
 	struct credentials actor;
 	int links;
 	bool root, done;
@@ -184,8 +185,8 @@ static bool could_replace_link(const struct walk *w)
 		return false;
 	user_restore(); /* fdinfo is root's */
 	int dir = open_current(w), file = openat(p->dir, p->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-	long mount = mount_of(dir);
-	bool could = mount >= 0 && mount == mount_of(file) && !is_frozen(dir) && !is_frozen(file);
+	bool could = w->origin_mount >= 0 && w->origin_mount == mount_of(file) && !is_frozen(dir) &&
+		     !is_frozen(file);
 
 	close_fd(&dir);
 	close_fd(&file);
@@ -216,9 +217,14 @@ static bool act_as(struct walk *w, struct user user)
 	if (p->actor.uid)
 		return p->actor.uid == user.uid || stop(EACCES);
 	p->actor = user;
-	w->origin = w->parent;
-	if (*w->rest)
-		w->origin = (struct stat){ 0 };
+	w->origin = (struct stat){ 0 };
+	if (!*w->rest) {
+		int dir = open_current(w);
+
+		w->origin = w->parent;
+		w->origin_mount = mount_of(dir);
+		close_fd(&dir);
+	}
 	limit.kind = USERS_LINK;
 	note_link(p, user.uid);
 	user_credentials(user, &w->actor);
