@@ -40,11 +40,16 @@ end
 ---Returns a message if `mount`, or a volume that fstab lists above `path`, is not mounted. Such a store looks empty.
 ---@param location {path: string, mount: string?}
 ---@param mountinfo string  the contents of /proc/self/mountinfo
----@param fstab string  the contents of /etc/fstab
+---@param fstab string?  the contents of /etc/fstab; nil if it is unreadable, and only a path on a volume then passes
 ---@return string?
 function store.not_mounted(location, mountinfo, fstab)
 	if location.mount and not mounts.at(mountinfo)[location.mount] then
 		return ("%s is not mounted; mount the volume, or correct the option `mount` in the policy"):format(location.mount)
+	end
+	if not fstab then
+		return not mounts.holding(mountinfo, paths.resolved(location.path))
+			and ("cannot tell whether the volume of %s is mounted, because /etc/fstab cannot be read"):format(location.path)
+			or nil
 	end
 	local dir = mounts.missing(expected_mounts(location.path, mountinfo, fstab), mountinfo)
 	return dir and ("%s is in /etc/fstab but is not mounted; run `mount %s`"):format(dir, shell.path(dir))

@@ -31,12 +31,8 @@ local function scan(path)
 	if not names and code ~= "missing" then return nil, message, code end
 	names = visible(names)
 	if names[1] then return table.concat(names, "/") end
-	local fstab
-	fstab, message, code = fs.read "/etc/fstab"
-	if not fstab and code ~= "missing" then
-		return nil, ("cannot tell whether the volume of %s is mounted: %s"):format(path, message), code
-	end
-	message = not_mounted(path, fstab or "")
+	local fstab, _, problem = fs.read "/etc/fstab"
+	message = not_mounted(path, problem == "missing" and "" or fstab)
 	if message then return nil, message, "io" end
 	return ""
 end

@@ -21,14 +21,11 @@ local function present(o, has_marker)
 	local dir = o.path:match "^(.*)/[^/]*$"
 	local stat, why, code = fs.stat(dir == "" and "/" or dir, { follow = true })
 	if not stat then return nil, ("the bootstrap marker's directory is unavailable: %s"):format(why), code end
-	local fstab, mountinfo
-	fstab, why, code = fs.read "/etc/fstab"
-	if not fstab and code ~= "missing" and not has_marker and not o.mount then
-		return nil, ("cannot tell whether the volume of the bootstrap marker %s is mounted: %s"):format(o.path, why), code
-	end
+	local mountinfo
 	mountinfo, why, code = fs.read "/proc/self/mountinfo"
 	if not mountinfo then return nil, why, code end
-	why = store.not_mounted(o, mountinfo, fstab or "")
+	local fstab, _, problem = fs.read "/etc/fstab"
+	why = store.not_mounted(o, mountinfo, fstab or (has_marker or problem == "missing") and "" or nil)
 	if why then return nil, ("cannot read the bootstrap marker %s: %s"):format(o.path, why), "missing" end
 	return true
 end
