@@ -6,127 +6,32 @@
 -- Invariant: a node's data directory never counts as empty, or as current, while the one in its entry holds newer
 -- intact data, unless a cluster has quorum without that data or an operator gives it up.
 -- SPDX-License-Identifier: MIT
-local crypto = require "core.crypto"
 local etcd = require "core.etcd"
 local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
 local net = require "core.net"
-local proc = require "core.proc"
 local check = require "util.check"
 local datadir = require "etcd.storage.datadir"
-local getenv = require "util.getenv"
 local lazy = require "util.lazy"
+local locator_files = require "launch.locator_files"
 local once = require "util.once"
 local overrides = require "etcd.overrides"
 local paths = require "util.paths"
 local private = require "util.private"
-local state_file = require "util.state_file"
 local tables = require "util.tables"
-local mounts = lazy "etcd.storage.mounts"
 local redaction = lazy "launch.redaction"
 local secrets = lazy "util.secrets"
 local unseen_data = lazy "launch.unseen_data"
-local volumes = lazy "etcd.storage.volumes"
 
----@class LocatorEntry  Its paths are absolute.
----@field state_dir string
----@field data_dir string
----@field wal_dir string?
----@field peer_url string
----@field member_id Id?
----@field arguments string  a digest of --set and the policy's arguments
----@field variables string[]  the environment variables that the policy file mentions
----@field environment string  a digest of their values and the working directory
----@field mounts table<string, string>?  by directory, the mount point of its volume
----@field machine string?  with `mounts`: a digest of the host's machine ID
----@field file string?  where it was read
----@field time number?  when it was written
+local locator = { sweep = locator_files.sweep }
 
-local locator = {}
+local digest, entries = locator_files.digest, locator_files.read
 
 local state_of = private() -- what the guard has found in this pass, and whether the node may join nevertheless
-local is_news = once.new()
-
-local PACKAGED = "/var/lib/etcd.state" -- besides the data, all that the packaged unit can write
-local REQUIRED = { "state_dir", "data_dir", "peer_url", "arguments", "environment" }
-
-local function digest(text)
-	return crypto.hex(crypto.sha256(text)):sub(1, 16)
-end
 
 local function absolute(path)
 	return path and (paths.absolute(path) or path)
-end
-
--- Returns the directories for a policy's entries, in order of preference, and the start of the entries' names.
--- Anyone may be able to write beside the policy, as in /tmp, so that directory is `shared`.
-local function places(path)
-	path = absolute(path)
-	if not path or path:match "^(.*)/" == "/dev" or path:find "^/dev/fd/" or path:find "^/proc/" then return {}, "" end
-	local list, xdg, home = {}, getenv "XDG_STATE_HOME", getenv "HOME"
-	local packaged = fs.stat(PACKAGED, { follow = true })
-	list[#list + 1] = xdg and { dir = xdg .. "/etcd-bootstrap" }
-	list[#list + 1] = (path:find "^/etc/" or packaged and packaged.uid == proc.uid())
-		and { dir = PACKAGED .. "/nodes" } or nil
-	list[#list + 1] = { dir = path:match "^(.*)/" .. "/.etcd-bootstrap", shared = true }
-	list[#list + 1] = home and { dir = home .. "/.local/state/etcd-bootstrap" }
-	return list, digest(path) .. "-"
-end
-
-local function is_complete(entry)
-	if type(entry.variables) ~= "table" then return false end
-	if tables.any(REQUIRED, function(key) return check.text(entry[key]) end) then return false end
-	return entry.wal_dir == nil or not check.text(entry.wal_dir)
-end
-
-local function read(file, shared)
-	local stat, stat_error, code = fs.stat(file)
-	if not stat then return nil, stat_error, code end
-	if stat.type ~= "file" or shared and stat.uid ~= 0 and stat.uid ~= proc.uid() then return nil end
-	local entry, message, problem = state_file.read(file)
-	if problem and problem ~= "damaged" then return nil, message, problem end
-	if not entry or not is_complete(entry) then
-		if is_news(file, (fs.read(file))) then
-			log.warn(("ignoring the damaged file %s, which records where a node keeps its data"):format(file))
-		end
-		return nil
-	end
-	entry.file, entry.time = file, stat.mtime
-	return entry
-end
-
--- Returns whether a failure to read in a place may hide an entry. It cannot if this user could never have written one.
-local function may_hide_entry(place, code)
-	if not code or code == "missing" then return false end
-	local path, stat = place.dir, fs.stat(place.dir)
-	while not stat and path:find "^.+/" do
-		path = path:match "^(.+)/"
-		stat = fs.stat(path)
-	end
-	if not stat or stat.type ~= "directory" and stat.type ~= "link" then return false end
-	if code ~= "denied" and not place.shared then return true end
-	if stat.type == "link" and not place.shared then stat = fs.stat(path, { follow = true }) or stat end
-	return stat.uid == proc.uid() and not mounts.read_only(fs.read "/proc/self/mountinfo" or "", path)
-end
-
--- Returns the newest entry of each node, all entries, and an error that may hide one.
-local function entries(path)
-	local list, prefix = places(path)
-	local newest, all, failure = {}, {}, nil
-	for _, place in ipairs(list) do
-		local names, message, code = fs.list(place.dir)
-		failure = failure or may_hide_entry(place, code) and message or nil
-		for _, name in ipairs(names or {}) do
-			if name:find(prefix, 1, true) == 1 and name:find "%.json$" then
-				local entry, read_error, problem = read(place.dir .. "/" .. name, place.shared)
-				failure = failure or may_hide_entry(place, problem) and read_error or nil
-				if entry and entry.time >= (newest[entry.peer_url] or entry).time then newest[entry.peer_url] = entry end
-				all[#all + 1] = entry
-			end
-		end
-	end
-	return newest, all, failure
 end
 
 local function arguments_digest(args)
@@ -144,47 +49,38 @@ local function environment_digest(names)
 	return digest(table.concat(lines, "\0"))
 end
 
+---@return string[]
 local function mentioned_variables()
 	local names = { ETCD_NAME = true, ETCD_DATA_DIR = true } -- inherited.etcd reads these
 	for name in pairs(redaction.variables()) do names[name] = not secrets.named(name) or nil end
-	return json.list(check.sorted(names))
-end
-
-local function write(place, name, text)
-	local file = place.dir .. "/" .. name
-	if fs.read(file) == text then return file end
-	local ok, message = fs.mkdir(place.dir, { mode = "0700", inherit = not place.shared })
-	if ok then ok, message = fs.write(file, text, { mode = "0600", inherit = not place.shared }) end
-	return ok and file, message
-end
-
-local function machine_digest()
-	return digest("etcd-bootstrap\0" .. (fs.read("/etc/machine-id", 64) or ""))
+	return json.list(check.sorted(names)) --[[@as string[] ]]
 end
 
 local function by_absolute_path(points)
 	local result = {}
-	for dir, point in pairs(points or {}) do result[absolute(dir)] = point end
+	for dir, point in pairs(type(points) == "table" and points or {}) do result[absolute(dir)] = point end
 	return next(result) and result or nil
 end
 
--- Returns the set of the files that were written. One on the data's own volume is not enough, if another can be had.
-local function write_entry(run, peer_url, member_id, points)
+-- Returns the member whose data is still on another volume, after the node has gone on without that.
+local function left_behind(earlier, data_dir, member_id, points)
+	if earlier.data_dir ~= data_dir then return nil end
+	local replaced = member_id and earlier.member_id ~= member_id
+		and (by_absolute_path(earlier.mounts) or {})[data_dir] ~= (points or {})[data_dir]
+	local left = replaced and earlier.member_id or earlier.left
+	return left ~= member_id and left or nil
+end
+
+local function write_entry(run, peer_url, member_id, points, earlier)
 	local policy, variables = run.policy, mentioned_variables()
-	local list, prefix = places(policy.path)
-	local encoded, text = pcall(json.encode, {
+	points = by_absolute_path(points or earlier.mounts)
+	local host = points and unseen_data.host() or {}
+	return locator_files.write(policy.path, {
 		state_dir = absolute(policy.state_dir), data_dir = absolute(run.place.path), wal_dir = absolute(run.place.wal_dir),
 		peer_url = peer_url, member_id = member_id, arguments = arguments_digest(policy.args), variables = variables,
-		environment = environment_digest(variables), mounts = points, machine = points and machine_digest(),
+		environment = environment_digest(variables), mounts = points, machine = host.machine, root = host.root,
+		left = left_behind(earlier, absolute(run.place.path), member_id, points),
 	})
-	local files, message = {}, not encoded and text or nil
-	for _, place in ipairs(encoded and list or {}) do
-		local file
-		file, message = write(place, prefix .. digest(peer_url) .. ".json", text .. "\n")
-		if file then files[file] = true end
-		if file and not (points and volumes.would_hide(run.place.path, policy.state_dir, place.dir)) then break end
-	end
-	return files, not next(files) and message or nil
 end
 
 ---Records where a node keeps its data from now on, in place of its earlier entries. With etcd.data_dir = false, it only
@@ -197,25 +93,21 @@ function locator.record(run, peer_url, member_id, points)
 	local policy = run.policy
 	local stat = peer_url and policy.path and fs.stat(policy.path, { follow = true })
 	if not stat or stat.type ~= "file" then return end
-	local files, message, newest, earlier = {}, nil, entries(policy.path)
-	if run.place.path then
-		files, message = write_entry(run, peer_url, member_id, by_absolute_path(points or (newest[peer_url] or {}).mounts))
-	end
+	local newest, earlier = entries(policy.path)
+	local written = run.place.path and write_entry(run, peer_url, member_id, points, newest[peer_url] or {})
+		or { files = {} }
 	for _, entry in ipairs(earlier) do
 		local own = entry.peer_url == peer_url or member_id and entry.member_id == member_id
-		if own and not files[entry.file] then fs.remove(entry.file) end
+		if own and not written.files[entry.file] then fs.remove(entry.file) end
 	end
-	if message and once.per_policy(run, "locator", true) then
+	if written.exposed and once.per_policy(run, "locator", true) then
+		log.warn(("%s holds the data, but is not in /etc/fstab, and no lasting directory outside it is writable. If it "
+			.. "is ever not mounted, this node may bootstrap an empty cluster. List it in /etc/fstab, or "
+			.. "set XDG_STATE_HOME to a writable directory on another disk"):format(written.exposed))
+	elseif written.error and once.per_policy(run, "locator", true) then
 		log.warn(("cannot record where this node keeps its data, so a mistake in the policy could hide it: %s. Set "
-			.. "XDG_STATE_HOME to a writable directory that outlasts a reboot"):format(message))
+			.. "XDG_STATE_HOME to a writable directory that outlasts a reboot"):format(written.error))
 	end
-end
-
----Removes the temporary files that killed runs have left beside the entries of a policy.
----@param path string  of the policy file
-function locator.sweep(path)
-	local list, prefix = places(path)
-	for _, place in ipairs(list) do fs.sweep(place.dir .. "/" .. prefix) end
 end
 
 ---Returns whether an entry was written by a process with these arguments and this environment.
@@ -298,7 +190,7 @@ function locator.explain(place, found)
 	local entry = found.entry
 	if not place.path then
 		return ("%s, but the policy key etcd.data_dir is false. Correct that key. If etcd is told of its directory in "
-			.. "another way, delete %s"):format(last_ran(found), entry.file)
+			.. "another way, delete %s"):format(last_ran(found), table.concat(entry.copies, " and "))
 	elseif paths.identity(entry.data_dir) == paths.identity(place.path) then
 		return ("member %s last ran with the WAL in %s, which is intact, but the WAL directory is now %s. Correct "
 			.. "ETCD_WAL_DIR, or stop the service and move the WAL"):format(etcd.hex(found.data.member_id),
@@ -325,9 +217,9 @@ local function own_misplaced(policy, data, peer_url, newest)
 	end
 end
 
--- A reboot can change the address. Other hosts and containers may share the place, and have the same directory.
+-- A reboot can change the address. Other hosts may share the place, and have the same directory.
 local function had_other_address(run, f, entry)
-	return entry.machine and entry.data_dir == absolute(run.place.path) and entry.machine == machine_digest()
+	return entry.machine and entry.data_dir == absolute(run.place.path) and entry.machine == unseen_data.host().machine
 		and not tables.find(f.inventory and f.inventory.instances or {}, "peer_url", entry.peer_url)
 end
 
@@ -362,7 +254,7 @@ function locator.guard(run, f, data)
 	if url and not run.configured and not data.locked and not (f.rebootstrap and data.state == "empty") then
 		local newest, _, failure = entries(run.policy.path)
 		state.found = own_misplaced(run.policy, data, url, newest)
-		state.unseen = not state.found and data.state == "empty"
+		state.unseen = not state.found and not f.rebootstrap and data.state ~= "hidden" and data.state ~= "unknown"
 			and unseen_data.find(run, data, own_entry(run, f, newest), failure)
 	end
 	return guarded(run)
@@ -371,8 +263,8 @@ end
 -- An outdated copy of the member must never start: it has forgotten votes and writes.
 local function may_join(state, cluster)
 	local data = state.data
-	return cluster ~= nil and cluster.strong == true and (data.state == "empty" or data.state == "hidden"
-		or data.state == "member" and data.member_id ~= state.found.data.member_id)
+	return cluster ~= nil and cluster.strong == true and (not state.found or data.state == "empty"
+		or data.state == "hidden" or data.state == "member" and data.member_id ~= state.found.data.member_id)
 end
 
 ---Lifts the guard for as long as a cluster has quorum without this node, which can then join from the policy's
@@ -386,8 +278,9 @@ function locator.review(run, data, cluster)
 	state.may_join = (state.found or state.unseen) and may_join(state, cluster)
 	if not state.found and not state.unseen then return data end
 	if state.may_join and run.acts and once.per_policy(run, "relocation", true) then
-		log.warn((state.unseen and state.unseen.cause or ("%s, but the policy key etcd.data_dir is now %s")
-			:format(last_ran(state.found), run.place.path)) .. ". The cluster has quorum, so this node joins without that data")
+		log.warn(state.unseen and state.unseen.cause .. ". The cluster has quorum, so this node joins it nevertheless"
+			or ("%s, but the policy key etcd.data_dir is now %s. The cluster has quorum, so this node joins without that data")
+				:format(last_ran(state.found), run.place.path))
 	end
 	return guarded(run)
 end
@@ -410,7 +303,7 @@ function locator.waive(run, f)
 	f.data_dir = found and found.instead or f.data_dir
 	return function()
 		if not found then return end
-		fs.remove(found.entry.file)
+		for _, file in ipairs(found.entry.copies) do fs.remove(file) end
 		log.warn(("%s and may be newer than the backup. It is no longer used. If etcd.data_dir is wrong, correct it "
 			.. "before you start the service"):format(last_ran(found)))
 	end

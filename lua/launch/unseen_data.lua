@@ -1,12 +1,16 @@
--- Tells whether a node with an empty data directory may have data that it cannot see. The locator's guard enforces it.
+-- Tells whether a node may have other data than its directory shows. The locator's guard enforces it.
 --
 -- Invariant: a node creates no cluster while a volume of its last start is not mounted, or while it cannot read a
--- record of that start, unless an operator says so.
+-- record of that start, unless an operator says so. Nor does it revive data that it has left behind.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
+local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
+local etcd = require "core.etcd"
 local fs = require "core.fs"
+local locator_files = require "launch.locator_files"
 local paths = require "util.paths"
+local tables = require "util.tables"
 local volumes = require "etcd.storage.volumes"
 
 local unseen_data = {}
@@ -17,8 +21,9 @@ local unseen_data = {}
 
 local JOINS = "Until then, this node can only join a cluster that has quorum. "
 local RESTORE = "If no node has the data any more, stop the service and run `etcd-bootstrap restore`. "
-local OVERRIDE = "If you want an empty cluster, start once with `--override previous-cluster`, or set the policy key "
-	.. "`rebootstrap`"
+local START_ANYWAY = "start once with `--override previous-cluster`"
+local OVERRIDE = "If you want an empty cluster, change `etcd.token`, so that the old data can never join it, and "
+	.. START_ANYWAY .. " or set the policy key `rebootstrap`"
 
 ---@return UnseenData
 local function explain(cause, remedy, restore)
@@ -30,23 +35,66 @@ local function unreadable(message, restore)
 		restore)
 end
 
+---@class HostIdentity  Digests.
+---@field machine string?  of the machine ID, which a container usually lacks
+---@field root string?  of the root file system, if that is an overlay
+
+---@return HostIdentity
+function unseen_data.host()
+	local function digest(text) return text and locator_files.digest("etcd-bootstrap\0" .. text) end
+	return { machine = digest((fs.read("/etc/machine-id", 64) or ""):match "^%x+"), root = digest(volumes.root_layer()) }
+end
+
 -- The state directory of the last start has its own record of the volumes, which an operator may have deleted.
 local function has_state(run, entry)
 	return paths.identity(entry.state_dir) == paths.identity(run.policy.state_dir) and run.state:last() ~= nil
 end
 
-local function unmounted(run, entry)
-	local points = type(entry.mounts) == "table" and entry.mounts or {}
+-- Returns why the volumes of the last start that `matters` selects are missing, and their mount points. Another
+-- container has the volumes that its runtime gives it.
+local function missing_volumes(entry, matters)
+	local points, causes, missing = type(entry.mounts) == "table" and entry.mounts or {}, {}, {}
+	if not next(points) or entry.root and entry.root ~= unseen_data.host().root then return nil end
 	for _, dir in ipairs(check.sorted(points)) do
 		local point = points[dir]
-		local matters = type(point) == "string" and (dir == entry.state_dir or not has_state(run, entry))
-		local absent = matters and volumes.absence(point, tostring(dir))
+		local absent = type(point) == "string" and not tables.contains(missing, point) and matters(dir)
+			and volumes.absence(point, tostring(dir))
 		if absent then
 			local holds_data = dir ~= entry.state_dir or points[entry.data_dir] == point
-			return explain(("%s held %s at the last start and %s"):format(point,
-				holds_data and "etcd's data" or "the state directory", absent), "Mount " .. point, RESTORE)
+			table.insert(missing, point)
+			table.insert(causes, ("%s held %s at the last start and %s"):format(point,
+				holds_data and "etcd's data" or "the state directory", absent))
 		end
 	end
+	return missing[1] and table.concat(causes, "; "), table.concat(missing, " and ")
+end
+
+-- A state directory that holds the entry is not missing.
+local function unmounted(run, entry)
+	local holds_entry = tables.any(entry.copies, function(file) return file:find(entry.state_dir .. "/", 1, true) == 1 end)
+	local cause, points = missing_volumes(entry, function(dir)
+		return dir == entry.state_dir and not holds_entry or not has_state(run, entry)
+	end)
+	return cause and explain(cause, "Mount " .. points, RESTORE)
+end
+
+-- etcd would build another database from a separate WAL, and that WAL would then no longer fit the one on the volume.
+local function unmounted_database(run, entry)
+	if not database.is_absent(run.place.database) or entry.data_dir ~= paths.absolute(run.place.path) then return nil end
+	local cause, point = missing_volumes(entry, function(dir) return dir == entry.data_dir end)
+	return cause and { cause = cause, advice = ("Mount %s. %sIf that volume is lost, mount an empty one there, or %s")
+		:format(point, JOINS, START_ANYWAY) }
+end
+
+local function returned_data(run, data, entry)
+	if not entry.left or entry.left ~= data.member_id then return nil end
+	local point = type(entry.mounts) == "table" and entry.mounts[entry.data_dir]
+	return {
+		cause = ("%s has the outdated data of member %s, but this node has since run as another member, whose data was on %s")
+			:format(run.place.path, etcd.hex(data.member_id), point and "the volume at " .. point or "the root file system"),
+		advice = "Stop the service, and mount or unmount the volumes as they were at the last start. If you want the "
+			.. "outdated data, which lacks every later write, " .. START_ANYWAY,
+	}
 end
 
 -- A move leaves a link in the old place. Until the next start, no record names the new volume.
@@ -67,9 +115,9 @@ local function old_directory(run, entry)
 			("The policy key etcd.data_dir is now %s; check that too"):format(run.place.path), RESTORE) or nil
 end
 
----Returns why the node must not create a cluster. An operator's restore overrides the last start's records.
+---Returns why the node must wait for a quorum. An operator's restore overrides the last start's records.
 ---@param run Run
----@param data DataDir  what the policy's directory holds; it is empty
+---@param data DataDir  what the policy's directory holds
 ---@param entry LocatorEntry?  of this node
 ---@param failure string?  why such an entry may have been overlooked
 ---@return UnseenData?
@@ -77,6 +125,7 @@ function unseen_data.find(run, data, entry, failure)
 	if data.claim and data.claim.kind == "join" then return nil end -- the cluster may need this node's vote
 	if data.unverified then return unreadable(data.unverified, "") end
 	if run.restores then return nil end
+	if data.state ~= "empty" then return entry and (returned_data(run, data, entry) or unmounted_database(run, entry)) end
 	failure = failure or run.state and run.state.unreadable
 	return entry and (unmounted(run, entry) or old_directory(run, entry) or moved_away(run, entry))
 		or failure and unreadable(failure, RESTORE) or nil

@@ -137,6 +137,7 @@ function turns.next(run)
 	local turn, why, code = turns.take(run)
 	if not turn then return nil, why, code end
 	if run.acts and states.is_displaced(run.state) then return nil, "the state directory was replaced", "displaced" end
+	if run.acts then run.state.waiting = turn.facts.data_dir.state ~= "member" end
 	turns.tell(run, turn)
 	local fit, unfit = rehearse(run, turn)
 	if not fit then return nil, unfit end

@@ -153,7 +153,7 @@ function host.detect(s, add)
 		add_path(denial.path, code_of(denial, s.host.tls), detail, advice).prevents_start = denial.lost
 	end
 	local data = s.facts and s.facts.data_dir
-	if data and data.advice then add("not-ready/data", data.why, data.advice) end
+	if data and data.advice and not s.facts.me.running then add("not-ready/data", data.why, data.advice) end
 	if s.host.no_inodes then
 		add_path(s.host.full, "disk-full/exhausted",
 			("the disk of %s has run out of inodes: fewer than %d are free, and each new file of etcd needs one")

@@ -27,7 +27,8 @@ local AS_OWNER = "; run etcd-bootstrap as root or as etcd's user"
 ---@field readonly boolean?
 ---@field denied string?  why a read-only state could not be read
 ---@field unreadable string?  why the journal, which may record a cluster, could not be read
----@field package locked {path: string, identity: string}?  the directory, until it remembers a start
+---@field waiting boolean?  the node has no member's data yet, so its volume may still be mounted
+---@field package locked {path: string, identity: string}?  the directory
 ---@field package copies table?  root's, if another user can change the directory
 ---@field package author User?  who besides root may have written memory.json
 ---@field unusable string?  why it is read-only although the run would have locked it
@@ -186,11 +187,11 @@ function State:journal()
 end
 
 ---Returns whether the locked directory is no longer at its path, as when a waiting node's volume has been mounted over
----it. The state must then be opened again. One that remembers a start stays valid, since etcd may be running.
+---it. The state must then be opened again. Once etcd may be running, it stays valid.
 ---@param self State
 ---@return boolean
 function state.is_displaced(self)
-	return self.locked ~= nil and paths.identity(self.locked.path) ~= self.locked.identity
+	return self.waiting == true and self.locked ~= nil and paths.identity(self.locked.path) ~= self.locked.identity
 end
 
 -- An unreadable journal is replaced only by one that records a cluster too.
@@ -203,7 +204,6 @@ end
 ---@return true|nil, string?, Code?
 function State:save()
 	if state.is_displaced(self) then return nil, self.dir .. " was replaced after it had been locked", "io" end
-	if self.memory.config then self.locked = nil end
 	local fine, why, code = store_journal(self)
 	if not fine then return nil, why, code end
 	fine, why, code = store(self, "memory.json", self.memory)
@@ -215,6 +215,7 @@ end
 -- Have a value that JSON can hold kept by the next save; nil forgets it.
 ---@param key string
 function State:remember(key, value)
+	if key == "config" and not state.is_displaced(self) then self.waiting = nil end
 	self.memory[key] = guarded.copy(value)
 	if self.copies and COPIED[key] then self.copies[key] = self.memory[key] end
 end
@@ -295,7 +296,7 @@ function state.open(dir, o)
 	end
 	local origin = {}
 	self.record, self.memory = load(self, "journal.json", journal_of), load(self, "memory.json", memory_of, origin)
-	self.locked = self.lock and not self.memory.config and { path = dir, identity = paths.identity(dir) } or nil
+	self.locked, self.waiting = self.lock and { path = dir, identity = paths.identity(dir) }, not self.memory.config
 	load_copies(self, origin.author, o.shared_only)
 	self.texts = { ["journal.json"] = json.encode(self.record), ["memory.json"] = json.encode(self.memory) }
 	if self.unsupported and self.lock then -- saving would overwrite the newer file

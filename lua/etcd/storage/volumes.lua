@@ -6,8 +6,11 @@ local json = require "core.json"
 local mounts = require "etcd.storage.mounts"
 local paths = require "util.paths"
 local state_file = require "util.state_file"
+local tables = require "util.tables"
 
 local volumes = {}
+
+local SYSTEM = tables.set "/dev/shm /run /tmp /var"
 
 local function read_mountinfo()
 	return fs.read("/proc/self/mountinfo", 16 << 20)
@@ -73,16 +76,18 @@ function volumes.absence(point, dir)
 	end)
 end
 
----Returns whether a record would be missing together with the data and state directories, with nothing to show it.
----@param data_dir string
----@param state_dir string
----@param record string  its directory
+---Returns whether a mount point is in /etc/fstab, or is one that the system mounts before it starts any service.
+---@param point string
 ---@return boolean
-function volumes.would_hide(data_dir, state_dir, record)
-	local points = volumes.holding(data_dir, state_dir, record) or {}
-	local point = points[record]
-	return point ~= nil and points[data_dir] == point and points[state_dir] == point
-		and not mounts.expected(fs.read("/etc/fstab", 1 << 20) or "", from_root(data_dir))[1]
+function volumes.is_known(point)
+	return SYSTEM[point] or tables.contains(mounts.expected(fs.read("/etc/fstab", 1 << 20) or "", point), point)
+end
+
+---Returns what tells the root file system of one container from another's, or nil if the root is no overlay.
+---@return string?
+function volumes.root_layer()
+	local lines = "\n" .. (read_mountinfo() or "")
+	return lines:match "\n%d+ %d+ %S+ %S+ / [^\n]- %- [%w.%-]*overlay[^\n]-,upperdir=([^,\n]*)"
 end
 
 local function missing_since_start(place)

@@ -144,9 +144,79 @@ describe("a node whose volume is not mounted", function()
 		waits(w, a, "", HELD)
 	end)
 
-	world.it("keeps a record off the volume although XDG_STATE_HOME is on it", function(w)
-		local env = { XDG_STATE_HOME = w:machine "a".dir .. "/mnt/xdg" }
-		waits(w, stopped_cluster(w, MOUNT, { env = env }), "", HELD, { env = env })
+	for name, case in pairs {
+		["XDG_STATE_HOME is on the volume"] = { "/mnt/xdg", MOUNT },
+		["XDG_STATE_HOME is on a volume above it"] = { "/mnt/xdg", MOUNT .. "mkdir in mnt/data; mount --bind in mnt/data;" },
+		["only the service has XDG_STATE_HOME"] = { "/xdg", MOUNT },
+	} do
+		world.it("finds its record although " .. name, function(w)
+			local env = { XDG_STATE_HOME = w:machine "a".dir .. case[1] }
+			waits(w, stopped_cluster(w, case[2], { env = env }), "", "held etcd's data at the last start")
+		end)
+	end
+
+	world.it("as root heeds the record of the user who owns the policy's directory", function(w)
+		local a = stopped_cluster(w)
+		shell(a, "chown -R 4001 .")
+		waits(w, a, "", HELD)
+	end)
+
+	world.it("does not start etcd on a separate WAL alone, and names every missing volume", function(w)
+		w:machine("a", { volume = "log" })
+		local log = "mkdir -p disk2; mount --bind disk2 log;"
+		local a = stopped_cluster(w, MOUNT .. log)
+		assert.matches("/log held etcd's data", waits(w, a, "", HELD), 1, true)
+		waits(w, a, log, HELD)
+		w:boot("a", after(a, log .. OWN_DEVICE))
+		w:must_get("a", "key", "value")
+	end)
+
+	world.it("does not revive the data that it has left on the volume, unless an operator says so", function(w)
+		local a = stopped_cluster(w)
+		w.etcd.token = '"other"'
+		w:boot("a", { "--override", "previous-cluster" })
+		w:must_put("a", "key", "newer")
+		w:stop "a"
+		waits(w, a, MOUNT, "has the outdated data of member")
+		w:boot "a"
+		w:must_get("a", "key", "newer")
+		w:stop "a"
+		waits(w, a, MOUNT, "whose data was on the root file system")
+		w:boot("a", after(a, MOUNT, { "--override", "previous-cluster" }))
+		w:must_get("a", "key", "value")
+		w:stop "a"
+		waits(w, a, "", "whose data was on the volume at " .. a.dir .. "/mnt")
+	end)
+
+	world.it("falls back on /var/tmp, with a warning, if it can write nowhere else outside the volume", function(w)
+		local a, warning = node(w, "a"), "is not in /etc/fstab, and no lasting directory outside it is writable"
+		w:list { "a" }
+		for_user(w, a)
+		shell(a, "chown 0 .; chmod 755 .; mkdir -m 1777 tmp")
+		w.policy.output = ('{ [%q] = "env" }'):format(a.dir .. "/tmp/etcd.env")
+		world.succeed("sh", "-c", 'install -m 755 "$(command -v "$0")" "$1"', world.etcd, w.root .. "/etcd")
+		w.policy.exec = ("{ %q }"):format(w.root .. "/etcd")
+		local script, env = "mount --bind tmp /var/tmp;" .. AS_USER, { HOME = a.dir .. "/mnt" }
+		w:boot("a", after(a, MOUNT .. script, { env = env })):says(warning)
+		w:must_put("a", "key", "value")
+		w:stop "a"
+		waits(w, a, script, HELD, { env = env })
+		local listed = fstab(a, ("/dev/x %s/mnt ext4\n"):format(a.dir))
+		local status, run = w:ends("a", after(a, listed .. MOUNT .. script, { "--no-exec", env = env }))
+		assert.same({ 0, "" }, { status, shell(a, "find tmp -name '*.json'") })
+		assert.not_matches(warning, run:log(), 1, true)
+	end)
+
+	world.it("expects the volume in the same container, but not in a new one", function(w)
+		local function container(layer)
+			return ([[mkdir -p layers root; mount -t tmpfs none layers; mkdir layers/%s layers/work
+				mount -t overlay -o lowerdir=/,upperdir=$0/layers/%s,workdir=$0/layers/work none root
+				mount -t proc none root/proc; mount --rbind /dev root/dev; mkdir -p "root${0%%/*}"
+				mount --rbind "${0%%/*}" "root${0%%/*}"; set -- chroot root "$@";]]):format(layer, layer)
+		end
+		local a = stopped_cluster(w, MOUNT .. container "first")
+		waits(w, a, container "first", HELD)
+		bootstraps(w, a, container "second")
 	end)
 
 	world.it("waits if the data was moved to it since the last start, and the state directory follows", function(w)
@@ -166,6 +236,7 @@ describe("a node whose volume is not mounted", function()
 		world.it(command .. " uses the volume's own state directory once it is mounted", function(w)
 			local a = stopped_cluster(w, MOUNT, { verb = command })
 			local journal = a.dir .. "/disk/data.state/journal.json"
+			if command == "supervise" then shell(a, "cp -a disk/data.state mnt") end -- as a move to the volume may leave it
 			local record = assert(json.decode(assert(fs.read(journal))))
 			record.asides = { { path = "kept", why = "", at = 1 } }
 			world.write(journal, json.encode(record))
@@ -219,6 +290,10 @@ describe("a node whose volume is not mounted", function()
 		w:boot "a":says(HELD .. ". The cluster has quorum")
 		assert.equal(id, w:converge "a b c")
 		w:must_get("a", "key", "value")
+		w:kill "a"
+		w:boot("a", after(a, MOUNT)):says "has the outdated data of member"
+		assert.equal(id, w:converge "a b c")
+		w:must_get("a", "other", "value")
 	end)
 end)
 
@@ -246,6 +321,7 @@ describe("a node that cannot read its evidence", function()
 		local status, restore = w:ends("a", after(a, script, { verb = "restore", a.dir .. "/snapshot.db" }))
 		assert.equal(4, status, restore:log())
 		assert.matches("cannot read /etc/fstab", restore:log())
+		script = "mount -t tmpfs none /proc; mkdir /proc/self; touch /proc/self/mountinfo;" .. script -- no volume holds x
 		for key, store in pairs { backup = "{ to = directory { path = %q } }", marker = "file { path = %q }" } do
 			waits(w, a, script, "cannot tell whether the volume of", { "--override", "roll-call", etcd = { data_dir = "false" },
 				policy = { found = '"refused"', state_dir = ("%q"):format(a.dir .. "/state"), [key] = store:format(a.dir .. "/x") } })
