@@ -520,9 +520,8 @@ function Permit:take(action) end
 ---@field own_peers boolean?   etcd may get its peers from elsewhere than the guard's variables
 ---@field mounts_unfenced boolean?  the job mounts the volume in a way that a fence would defeat
 ---@field copies boolean?      the job may copy, move or link the data into place
----@field restores boolean?    the job may restore a snapshot, which needs an empty data directory
+---@field drop_in_restores boolean?  a drop-in's ExecStartPre= may restore a snapshot, and `fences_again` is set
 ---@field restore_reads_peers boolean?  it may pass ETCD_INITIAL_CLUSTER to that command
----@field drop_in_restores boolean?  only a drop-in's ExecStartPre= restores, and `fences_again` is set
 ---@field needs_database boolean?  the WAL lacks keys of the database, which the job sees whenever it sees the rest
 ---@field data_volume string?  with `needs_database`: the mount point of the data directory, if the WAL is elsewhere
 ---@field data_in_fstab boolean?  that volume is mounted at boot, and not by the job

@@ -26,7 +26,8 @@ end
 function drop_ins.texts(path)
 	local texts, files = {}, find(path)
 	for i, name in ipairs(check.sorted(files)) do
-		texts[i] = (fs.read(files[name]) or ""):gsub("\r\n?", "\n"):gsub("\n[ \t]*[#;][^\n]*", ""):gsub("\\\n", " ")
+		local text = "\n" .. (fs.read(files[name]) or "")
+		texts[i] = text:gsub("\r\n?", "\n"):gsub("\n[ \t]*[#;][^\n]*", ""):gsub("\\\n", " ")
 	end
 	return texts
 end

@@ -19,7 +19,6 @@ local MAX_SCRIPT = 64 << 10 -- bytes
 
 local OWN_PEERS = { "%-config%-file", "ETCD_CONFIG_FILE", "%-%-env%-file", "%-initial%-cluster[= ]",
 	"ETCD_INITIAL_CLUSTER=" }
-local RESTORE = "%f[%w]snapshot[ \t]+restore[ \t][^\n;|&]*"
 local TESTS_CONTENTS = { "%f[%w]ls%s", "%f[%w]find%s", "%f[%w]rmdir%s", "/%*", "[[t!]%s+%-[de]%s" }
 local MAY_LACK_SHELL = { "NoExecPaths=", "RootDirectory=", "RootImage=", "TemporaryFileSystem=",
 	"InaccessiblePaths=[^\n]*/bin" }
@@ -63,17 +62,12 @@ local function simplified(text)
 		:gsub("%${([%w_]+)}", constants):gsub("%$([%w_]+)", constants))
 end
 
--- Replaces these paths by a variable where they are quoted, since they may contain what would end a command.
-local function masked(text, targets)
-	for _, target in ipairs(targets) do text = text:gsub(assert(quote.sh(target)):gsub("%p", "%%%0"), "$path") end
-	return text
-end
-
 -- Returns whether one of these programs is called with one of these paths, or a variable, as its last argument.
 ---@param programs string  separated by spaces
 ---@param targets string[]
 local function has_command(text, programs, targets)
-	text = simplified(masked(text, targets)):gsub("(tar[^\n;|&]* %-C %S+)", "%1;")
+	for _, target in ipairs(targets) do text = text:gsub(assert(quote.sh(target)):gsub("%p", "%%%0"), "$path") end
+	text = simplified(text):gsub("(tar[^\n;|&]* %-C %S+)", "%1;")
 	for program in programs:gmatch "%S+" do
 		for arguments in text:gmatch("%f[%w._]" .. program .. "[ \t]([^\n;|&>]*)") do
 			local last = (arguments:gsub(" 2$", ""):gsub("[\"']", ""):match "%f[^%s\0](%S+)%s*$" or "")
@@ -105,13 +99,7 @@ end
 
 -- etcdutl and etcdctl restore only into an empty directory. A container may see that at any path, so any target counts.
 local function restores_snapshot(text)
-	return simplified(text):find(RESTORE) ~= nil
-end
-
--- The initial cluster of a restore is not etcd's.
-local function sets_peers(text)
-	local function without_peers(command) return (command:gsub("%-initial%-cluster", "")) end
-	return mentions(text:gsub("\\\n", " "):gsub(RESTORE, without_peers), OWN_PEERS)
+	return simplified(text):find "%f[%w]snapshot[ \t]+restore[ \t]" ~= nil
 end
 
 -- Returns whether etcd reads another output. Two formats have no other use, even if no command names them yet.
@@ -170,13 +158,13 @@ function job_context.inspect(config, path, specs)
 	local wal = config.wal_dir or config.env.ETCD_WAL_DIR or data .. "/member/wal"
 	local function expanded(text) return with_named_files(text, 2, { [path] = true }) end
 	local command = expanded(table.concat(argv, " ") .. "\n" .. read_script(version.path(argv[1])))
-	local drop_in = expanded(added)
+	local drop_in, before_etcd = expanded(added), expanded(pre_start_commands(added))
 	local text, volume = command .. "\n" .. drop_in, volume_of(wal)
 	local mounted_by_job, pre_start = volume and mounts_volume(text, volume), added:find "\n%s*ExecStartPre%s*="
 	local has_shell = not mentions(added, MAY_LACK_SHELL)
 	local tests_contents = mentions(text, TESTS_CONTENTS) and not text:find "mountpoint%s"
 	local function only_drop_in_mounts(point)
-		return mounts_volume(expanded(pre_start_commands(added)), point)
+		return mounts_volume(before_etcd, point)
 			and (names_path(drop_in, point) or mounted_at_boot(point))
 			and not (maps_volume(text, point) or mounts_anything((command:gsub("%-%-mount", ""))))
 	end
@@ -187,12 +175,9 @@ function job_context.inspect(config, path, specs)
 		wal_volume = volume and volume ~= volume_of(data),
 		in_fstab = volume and not mounted_by_job and mounted_at_boot(volume),
 		plain_directory = (fs.stat(data) or {}).type ~= "link",
-		own_peers = config.env.ETCD_CONFIG_FILE ~= nil or sets_peers(masked(text, { data, wal }))
-			or reads_output(text, config, specs),
+		own_peers = config.env.ETCD_CONFIG_FILE ~= nil or mentions(text, OWN_PEERS) or reads_output(text, config, specs),
 		copies = copies_data(text, data, wal),
-		restores = restores_snapshot(text),
 	}
-	job.restore_reads_peers = job.restores and text:find "%${?ETCD_INITIAL_CLUSTER%f[^%w_]" ~= nil
 	local snap = data .. "/member/snap"
 	local arrives_alone = job.copies or volume_of(snap) ~= volume and volume_of(snap) ~= volume_of(data)
 	job.needs_database = not arrives_alone and needs_database(wal, snap)
@@ -210,8 +195,8 @@ function job_context.inspect(config, path, specs)
 	-- A drop-in that is installed later may mount the volume too. The guard must not hold that back.
 	local holds_back = job.requires_volume and job.own_peers or config.claimed and job.wal_volume
 	local can_fence_again = has_shell and not mentions(added, OWN_COMMAND)
-	job.drop_in_restores = can_fence_again and restores_snapshot(expanded(pre_start_commands(added)))
-		and not restores_snapshot(command)
+	job.drop_in_restores = can_fence_again and restores_snapshot(before_etcd)
+	job.restore_reads_peers = job.drop_in_restores and before_etcd:find "%${?ETCD_INITIAL_CLUSTER%f[^%w_]" ~= nil
 	job.fences_again = job.drop_in_restores or can_fence_again
 		and (pre_start and (mounted_by_job or mounts_data or job.requires_link or job.own_peers) or holds_back)
 	return job

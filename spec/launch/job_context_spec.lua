@@ -45,15 +45,16 @@ local CASES = {
 	["nothing in a mount that tests with mountpoint"] = { "", script = "[ -d /vol ] || mkdir /vol; mountpoint /vol || mount /vol" },
 	["a mount over two lines"] = { "mounts_unfenced", script = "ls /vol/* || mount /dev/sdb \\\n /vol -o noatime # data" },
 	["an archive that is unpacked"] = { "copies", script = "tar -C /vol -xf /saved.tar" },
-	["a restore, whose peers are not etcd's"] = { "restores", script = "$UTL snapshot restore /a \\\n --initial-cluster a=b\netcd" },
-	["etcd's peers after a restore"] = { "own_peers restores", script = "etcdctl snapshot restore /a && etcd --initial-cluster a=b" },
-	["a restore with the job's peers"] = { "restore_reads_peers restores",
-		script = 'etcdutl snapshot restore /a --initial-cluster="${ETCD_INITIAL_CLUSTER}"' },
-	["a drop-in that restores"] = { "drop_in_restores fences_again restores",
+	["a drop-in that restores"] = { "drop_in_restores fences_again",
 		drop_in = "ExecStartPre=-etcdutl snapshot restore /a --data-dir=/vol/etcd --initial-cluster-token $ETCD_INITIAL_CLUSTER_TOKEN" },
-	["a restore that the wrapper may repeat"] = { "restores", drop_in = "ExecStartPre=$DIR/wrapper", script = "etcdutl snapshot restore /a" },
-	["a restore in a unit with its own command"] = { "restores", drop_in = "ExecStartPre=etcdutl snapshot restore /a\nExecStart=etcd" },
-	["nothing in a snapshot that is saved"] = { "", script = "etcdctl snapshot save /a || echo try etcdutl snapshot restore /b" },
+	["a restore with the job's peers"] = { "drop_in_restores fences_again own_peers restore_reads_peers",
+		drop_in = "ExecStartPre=etcdutl snapshot restore /a --initial-cluster=${ETCD_INITIAL_CLUSTER}" },
+	["nothing in a wrapper's restore"] = { "", script = "etcdutl snapshot restore /a" },
+	["nothing in a restore if the unit has its own command"] = { "", drop_in = "ExecStartPre=etcdutl snapshot restore /a\nExecStart=etcd" },
+	["nothing in a restore after the stop"] = { "", drop_in = "ExecStopPost=etcdutl snapshot restore /a" },
+	["nothing in a snapshot that is saved"] = { "", drop_in = "ExecStartPre=$DIR/wrapper",
+		script = "etcdctl snapshot save /a || echo try etcdutl snapshot restore /b" },
+	["nothing in a drop-in's first-line comment"] = { "", head = "# cp -a /backup /vol/etcd\n" },
 	["nothing in a noauto entry"] = { "", fstab = "/dev/sdb /vol ext4 noauto\n" },
 }
 
@@ -68,7 +69,7 @@ describe("launch.job_context", function()
 		local job_context = fresh("launch.job_context",
 			{ ["core.fs"] = setmetatable({ read = function(path) return files[path] or fs.read(path) end }, { __index = fs }) })
 		write("inner", "#!/bin/sh\n", "mount /dev/sdb /vol")
-		write("job.service.d/a.conf", "[Service]\n", case.drop_in)
+		write("job.service.d/a.conf", (case.head or "") .. "[Service]\n", case.drop_in)
 		local config = { role = "member", env = { ETCD_DATA_DIR = "/vol/etcd" }, pairs = { { "ETCD_INITIAL_CLUSTER", "a=b" } },
 			wal_dir = case.wal, exec = { write("wrapper", "#!/bin/sh\n", case.script) } }
 		return job_context.inspect(config, here.dir .. "/job.service",

@@ -101,7 +101,7 @@ describe("the start guard", function()
 				config.job = { volume = bit(1, "/var"), fences_again = bit(2), copies = bit(2), own_peers = bit(3),
 					mounts_unfenced = bit(4), in_fstab = bit(5), requires_volume = bit(5), wal_volume = bit(6),
 					needs_database = bit(6), data_volume = bit(6, "/var/lib"), data_in_fstab = bit(6) and bit(4),
-					drop_in_mounts_data = bit(6) and bit(5), restores = bit(7), drop_in_restores = bit(7) and bit(2) }
+					drop_in_mounts_data = bit(6) and bit(5), drop_in_restores = bit(7) and bit(2) }
 				local job = assert(template.render(name, config))
 				for line in job:gmatch "[^\n]+" do assert(#line:gsub("\t", "    ") <= 120, line) end
 				assert.equal(config.claimed ~= nil, job:find "has_never_started" ~= nil)
@@ -115,7 +115,7 @@ describe("the start guard", function()
 		it(("of %s gives a restore a valid initial cluster only if the member has no peers"):format(name), function()
 			for peers, withheld in pairs { ["x=x"] = false, ["x=x,y=y"] = true } do
 				local config = configuration "/var/lib/etcd"
-				config.env.ETCD_INITIAL_CLUSTER, config.job = peers, { restores = true, restore_reads_peers = true }
+				config.env.ETCD_INITIAL_CLUSTER, config.job = peers, { drop_in_restores = true, restore_reads_peers = true }
 				assert.equal(withheld, assert(template.render(name, config)):find "/no%-data" ~= nil)
 			end
 		end)

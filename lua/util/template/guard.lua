@@ -108,13 +108,13 @@ local function conditions(config, form)
 	-- No condition may be nil, which stands for a misspelt name.
 	local job = setmetatable(tables.copy(config.job or {}), { __index = function() return false end })
 	local claimed = config.claimed or false
-	local awaits_volume, spares_database = job.volume and not job.in_fstab, not (job.own_peers or job.wal_volume)
+	local awaits_volume = job.volume and not job.in_fstab
+	-- A restore that fails can leave a database without a WAL.
+	local spares_database = not (job.own_peers or job.wal_volume or job.drop_in_restores)
 	local fences_again = form == "unit" and job.fences_again
 	local awaits_drop_ins = fences_again and job.drop_in_mounts_data
 	local expects_data_volume = job.data_in_fstab and form ~= "script" -- the commands after guard.script are unknown
-	-- A unit lifts its fence for a drop-in's restore. Otherwise nothing of the guard runs between a restore and etcd.
-	local awaits_restore = job.restores and not (job.mounts_unfenced or form == "unit" and job.drop_in_restores)
-	local always = job.own_peers and not job.mounts_unfenced or not (awaits_volume or spares_database or awaits_restore)
+	local always = job.own_peers and not job.mounts_unfenced or not (awaits_volume or spares_database)
 	return {
 		unit = form == "unit",
 		upstart = form == "upstart",
@@ -129,7 +129,7 @@ local function conditions(config, form)
 		fence_suffices = claimed and job.in_fstab and not job.requires_link,
 		fences_again = fences_again,
 		always_fences = always,
-		fences_lost_data = not always and (job.mounts_unfenced or not (job.copies or awaits_restore)),
+		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),
 		checks_peers = not always and not job.mounts_unfenced,
 		one_volume = not job.wal_volume,
 		awaits_volume = awaits_volume,

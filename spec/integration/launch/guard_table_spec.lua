@@ -170,26 +170,38 @@ local ROWS = {
 		upstart = true, mounts = true, mounted_first = true, exec = "$NODE/attach-if-empty $ETCD" },
 }
 
-local BEFORE, AROUND = "ExecStartPre=$NODE/restore true", "$NODE/restore $ETCD"
+local BEFORE, AROUND, HIDDEN = "ExecStartPre=$NODE/restore true", "$NODE/restore $ETCD", "$NODE/opaque $ETCD"
 
 -- Jobs that restore a snapshot if they find no data. A row has a name, the results of 0.7.0 and 0.8.0, and a JobSetup, whose
 -- drop-in is installed before `run`. The events are a lost disk without the snapshot, and one with it.
+-- `note` is a whole second drop-in, `later` has settings that are added after `run`, and `damaged` corrupts the snapshot.
 local RESTORE_RELEASES = { ["0.7.0"] = 2, ["0.8.0"] = 3 }
 local RESTORES = {
 	{ "a drop-in", "files ok", "ok down", drop_in = BEFORE },
 	{ "a drop-in that calls etcdctl", "files ok", "ok down", drop_in = BEFORE, program = "etcdctl", volume = "above" },
 	{ "a drop-in that uses the job's variables", "files ok", "ok down", drop_in = BEFORE, peers = "$ETCD_INITIAL_CLUSTER" },
 	{ "a drop-in, and --config-file", "empty ok", "ok down", drop_in = BEFORE, exec = CONFIG_FILE, output = "yaml" },
-	{ "a drop-in, and a wrapper with hidden peers", "empty ok", "ok down", drop_in = BEFORE, exec = "$NODE/opaque $ETCD" },
-	{ "a drop-in that replaces the command", "files ok", "ok down", drop_in = "ExecStart=\nExecStart=" .. AROUND .. " --logger=zap" },
-	{ "a wrapper", "files ok", "ok down", exec = AROUND },
-	{ "a wrapper, and a WAL volume in /etc/fstab", "files ok", "ok down", exec = AROUND, volume = "wal", fstab = true },
-	{ "upstart, and a wrapper", "files ok", "ok down", upstart = true, exec = AROUND },
+	{ "a drop-in, and a wrapper with hidden peers", "empty ok", "ok down", drop_in = BEFORE, exec = HIDDEN },
 	{ "upstart, and an override of the pre-start", "files ok", "ok ok", upstart = true,
 		drop_in = "pre-start script\n$NODE/restore true\nend script" },
-	-- Only the fence keeps this etcd from starting empty, and nothing runs between the restore and etcd.
-	{ "a wrapper, and --config-file", "empty ok", "ok down", exec = "$NODE/restore " .. CONFIG_FILE, output = "yaml",
-		now = "ok down" },
+}
+
+-- The same for jobs that must stay down in both events. A wrapper may hide its peers, and then only the fence holds etcd back.
+local FENCED = {
+	{ "a wrapper", "files ok", "ok down", exec = AROUND },
+	{ "upstart, and a wrapper", "files ok", "ok down", upstart = true, exec = AROUND },
+	{ "a wrapper, and --config-file", "empty ok", "ok down", exec = "$NODE/restore " .. CONFIG_FILE, output = "yaml" },
+	{ "a drop-in that replaces the command", "files ok", "ok down", drop_in = "ExecStart=\nExecStart=" .. AROUND .. " --logger=zap" },
+	{ "a first-line comment", "empty empty", "ok down", exec = HIDDEN, note = "# Use etcdutl snapshot restore by hand.\n[Service]\n" },
+	{ "a description", "empty empty", "ok down", exec = HIDDEN, note = "[Unit]\nDescription=see the snapshot restore steps\n" },
+	{ "a hook after the stop", "empty empty", "ok down", exec = HIDDEN, drop_in = "ExecStopPost=-/bin/true $NODE/restore" },
+	{ "a wrapper with hidden peers", "empty ok", "ok down", exec = "$NODE/restore " .. HIDDEN },
+	{ "a drop-in, and a later command", "empty ok", "ok down", drop_in = BEFORE,
+		later = "ExecStart=\nExecStart=" .. HIDDEN .. " --logger=zap" },
+	{ "a drop-in whose snapshot is damaged", "empty empty", "ok down", exec = HIDDEN, damaged = true,
+		drop_in = "ExecStartPre=-$NODE/restore true" },
+	{ "a drop-in, and a wrapper with more rights than the unit", "empty ok", "ok down", exec = "$NODE/writable " .. HIDDEN,
+		drop_in = "ExecStartPre=+$NODE/restore true\nReadOnlyPaths=$NODE/point", mount_unit = true },
 }
 
 local function sh(script, node)
@@ -290,8 +302,9 @@ local function live_restore(w, row)
 	node:save("restore", node:expand(RESTORE):format(quote.sh(machine.data), program, quote.sh(machine.data),
 		quote.sh(machine.wal or machine.data .. "/member/wal"), row.peers or peers, w:peer "b"))
 	node:save("peers", "ETCD_INITIAL_CLUSTER_STATE=new\nETCD_INITIAL_CLUSTER=" .. peers)
+	if row.note then node:save("units/etcd.service.d/note.conf", row.note) end
 	node:command(0, "run", "--no-exec")
-	node:load()
+	node:load(row.later)
 	assert.equal("created", node:reboot())
 	w:must_put("b", "key", "value")
 	node:must("systemctl", "start", "etcd") -- waits for ExecStartPost=
@@ -300,10 +313,11 @@ local function live_restore(w, row)
 	sh("find data -mindepth 1 -delete", node)
 	local lost = start_without_data(node, "lost")
 	sh("find volume data -mindepth 1 -delete; mv later snapshot", node)
-	local restored = node:reboot() == "opened"
-	if restored then w:must_get("b", "key", "value") end
+	if row.damaged then sh("printf damage | dd of=snapshot bs=1 seek=4000 conv=notrunc", node) end
+	local result = node:reboot()
+	if result == "opened" then w:must_get("b", "key", "value") end
 	w:stop "b"
-	return lost .. (restored and " ok" or " down")
+	return lost .. " " .. ({ opened = "ok", created = "empty", down = "down" })[result]
 end
 
 local function today(row)
@@ -325,7 +339,13 @@ describe("a generated job", function()
 
 	for _, row in ipairs(RESTORES) do
 		world.it("starts only on data if it restores a snapshot in " .. row[1], function(w)
-			assert.equal(row[RESTORE_RELEASES[os.getenv "RELEASE"]] or row.now or "ok ok", live_restore(w, row))
+			assert.equal(row[RESTORE_RELEASES[os.getenv "RELEASE"]] or "ok ok", live_restore(w, row))
+		end)
+	end
+
+	for _, row in ipairs(FENCED) do
+		world.it("stays down on a lost disk despite a restore in " .. row[1], function(w)
+			assert.equal(row[RESTORE_RELEASES[os.getenv "RELEASE"]] or "ok down", live_restore(w, row))
 		end)
 	end
 

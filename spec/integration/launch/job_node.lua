@@ -35,6 +35,8 @@ local SCRIPTS = {
 	-- These replace the two variables, and mount the volume, in ways that `run` cannot see.
 	opaque = 'set -a; . $NODE/pe?rs; exec "$@"',
 	["opaque-attach"] = 'exec $NODE/at?ach-if-empty "$@"',
+	writable = 'exec $NODE/re?ount "$@"',
+	remount = 'mount -o remount,bind,rw $POINT; exec "$@"',
 	-- A pre-start that would wait for the data ends instead.
 	["bin/initctl"] = 'echo "etcd stop/pre-start"', ["bin/sleep"] = "", ["bin/logger"] = "",
 }
