@@ -9,10 +9,10 @@ local tables = require "util.tables"
 local neighbours = {}
 
 -- Returns the set of the clusters that this node has a record of, or that respond on it or on a listed instance.
-local function known_clusters(f)
+local function known_clusters(f, successor)
 	local data, known = f.data_dir, {}
 	for _, id in pairs { data.cluster_id, (data.claim or {}).cluster_id, (f.marker or {}).cluster_id, f.superseded_by,
-		table.unpack(f.journal.clusters) } do
+		successor, table.unpack(f.journal.clusters) } do
 		known[id] = true
 	end
 	for key, probe in pairs(f.probes) do
@@ -52,9 +52,10 @@ end
 ---Removes the probes of every unrelated cluster that responds on no listed instance. At the address of a current
 ---member, an unknown probe remains, since that member was probed and did not respond.
 ---@param f Facts  before its conclusion
-function neighbours.disregard(f)
+---@param successor Id?  the cluster for which this node has moved its data aside
+function neighbours.disregard(f, successor)
 	if may_be_replaced(f) then return end
-	local known, found = known_clusters(f), {}
+	local known, found = known_clusters(f, successor), {}
 	for _, probe in pairs(f.probes) do
 		local id = probe.cluster_id
 		if id and not known[id] and not is_related(f, id, known) then found[id] = true end

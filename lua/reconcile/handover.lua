@@ -78,8 +78,8 @@ local function remember_membership(run, f, made)
 		own.cluster_id = f.unproven.cluster_id
 		return run.state:remember("tentative", not f.unproven.remembered and own or nil)
 	end
+	former_list.start(run, f, made.cluster_id)
 	run.state:remember("me", own)
-	if made.cluster_id and f.data_dir.state == "empty" and not f.unproven then former_list.begin(run, f) end
 	local moved = (run.state:recall "tentative" or {}).address ~= me.address
 	if made.cluster_id or moved then run.state:remember("tentative", nil) end
 	if made.cluster_id then

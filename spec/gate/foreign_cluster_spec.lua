@@ -25,6 +25,10 @@ for kind, token in pairs(TOKENS) do
 			assert.is_nil(refusal(token, "ab", build.members("abc", { c = { learner = true } })))
 		end)
 
+		it("is not refused if this node has moved its data aside to join it", function()
+			assert.is_nil(refusal(build.with({ successor = true }, token), "ab", build.members "abc"))
+		end)
+
 		it("is not refused for an unlisted voter that is down", function()
 			assert.is_nil(refusal(token, "abc", build.members "abce"))
 		end)

@@ -23,7 +23,8 @@ local partial_list = fresh("reconcile.observe.partial_list", {
 
 local function run_of(node)
 	local state = { dir = "/state" }
-	function state.recall(_, key) return node[key] end
+	function state.recall(_, key) return node[key] and build.with({}, node[key]) end
+	function state.journal() return { clusters = { build.CLUSTER } } end
 	function state.remember(_, key, value) node[key] = value end
 	return { state = state, overrides = {}, policy = { keep = {}, etcd = { token = node.token } } }
 end
@@ -41,11 +42,25 @@ local function facts(node, has_data, members)
 	return conclude.facts(f)
 end
 
-local function restart(node)
-	local f = facts(node, true)
+local function start(node, f)
 	former_list.update(run_of(node), f)
-	node.me, node.last_token = f.me, node.token
-	if node.lists == "ab" or node.at == "c" and (node.lists == "" or not node.known) then node.known = node.lists end
+	former_list.start(run_of(node), f, build.CLUSTER)
+	node.me = f.me
+end
+
+local function restart(node)
+	start(node, facts(node, true))
+	local outdated = (node.known or node.lists) == node.lists and node.peers == "refused"
+	if node.lists == "ab" or node.at == "c" and (node.lists == "" or outdated) then
+		node.known = node.lists
+		if node.lists ~= "" then node.member_token = node.token end
+	end
+end
+
+local function restart_without_quorum(node)
+	local f = facts(node, true)
+	f.cluster = nil
+	start(node, f)
 end
 
 local EVENTS = {
@@ -58,6 +73,7 @@ local EVENTS = {
 	function(node) node.token = "other" end,
 	function(node) node.token = DEFAULT_TOKEN end,
 	restart,
+	restart_without_quorum,
 }
 
 -- Returns whether the empty node may remove its old member, and whether it may then add itself.
@@ -75,8 +91,8 @@ end
 
 local function belongs(node)
 	if node.lists == "ab" then return true end
-	local other_token = node.token ~= DEFAULT_TOKEN and (recorded and "t" or node.last_token) ~= node.token
-	return node.at == "c" and not other_token and (node.lists == "" or node.lists == node.known and node.peers == "refused")
+	return node.at == "c" and node.token == node.member_token
+		and (node.lists == "" or node.lists == node.known and node.peers == "refused")
 end
 
 local function repair(node)
@@ -116,9 +132,9 @@ end
 function rejoining.search()
 	local found, addresses = {}, {}
 	for i, name in ipairs { "a", "b", "c" } do addresses[i] = { name = name, peer_url = build.url(name) } end
-	for _, record in ipairs { token_record.digest { token = "t" }, false } do
+	for _, record in ipairs { token_record.digest { token = "t" }, token_record.digest { token = "other" }, false } do
 		for _, older_release in ipairs { false, true } do
-			local node = { at = "c", lists = "xy", peers = "refused", token = "t", last_token = "t",
+			local node = { at = "c", lists = "xy", peers = "refused", token = "t", member_token = "t",
 				members = { cluster_id = build.CLUSTER, addresses = addresses } }
 			recorded, node.me = record, facts(node).me
 			if not older_release then restart(node) end

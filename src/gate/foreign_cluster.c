@@ -66,30 +66,16 @@ static bool lists_other_member(const struct view *v)
 	return false;
 }
 
-static bool refuse_unread(const struct view *v, struct why *why)
-{
-	return rule_cannot(why,
-	    "cannot tell yet whether cluster %" PRIx64 " is a neighbour's: %s; retrying", v->u,
-	    v->token.unknown);
-}
-
-/* Without a record in the cluster, the token of this node's last start is the cluster's. */
+/* The cluster's record is no evidence here: any coordinator writes its own token, even this one. */
 static bool token_permits_return(const struct view *v, struct why *why)
 {
-	const char *expected = v->token.recorded ? v->token.recorded : v->token.last;
-
-	if (!v->token.own || v->token.accepted || lists_other_member(v))
-		return true;
-	if (v->token.unknown)
-		return refuse_unread(v, why);
-	if (!expected || !strcmp(expected, v->token.own))
+	if (!v->token.present || !v->token.former || !strcmp(v->token.present, v->token.former) ||
+	    lists_other_member(v))
 		return true;
 	rule_no(why,
-	    "cluster %" PRIx64 " is known only from the state directory, and %s, so this node "
-	    "neither changes it nor bootstraps",
-	    v->u,
-	    v->token.recorded ? "has another `etcd.token`"
-			      : "`etcd.token` has changed since this node last started");
+	    "cluster %" PRIx64 " is known only from the state directory, and `etcd.token` has "
+	    "changed, so this node neither changes that cluster nor bootstraps",
+	    v->u);
 	rule_advise(why, "If this node is meant for another cluster, stop the service, and ");
 	rule_append(why,
 	    "move the state directory %s away. Otherwise set the former `etcd.token`, or make the "
@@ -153,10 +139,12 @@ bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why
 	bool differs = v->token.recorded && strcmp(v->token.own, v->token.recorded) != 0;
 	const struct member *m = differs || v->token.unknown ? unlisted_voter(v) : NULL;
 
-	if (!m || replaces_itself(v))
+	if (!m || v->token.successor || replaces_itself(v))
 		return true;
 	if (!differs)
-		return refuse_unread(v, why);
+		return rule_cannot(why,
+		    "cannot tell yet whether cluster %" PRIx64 " is a neighbour's: %s; retrying",
+		    v->u, v->token.unknown);
 	rule_no(why,
 	    "cluster %" PRIx64 " is a neighbour's: it has another `etcd.token`, and discovery does "
 	    "not find its running voter %s (%s)",

@@ -516,8 +516,9 @@ static void read_foreign(struct reader *r, struct view *v)
 		v->token.own = field_text(r, "own");
 		v->token.recorded = field_text(r, "recorded");
 		v->token.unknown = field_text(r, "unknown");
-		v->token.last = field_text(r, "last");
-		v->token.accepted = field_flag(r, "accepted");
+		v->token.present = field_text(r, "present");
+		v->token.former = field_text(r, "former");
+		v->token.successor = field_flag(r, "successor");
 		v->state_dir = field_text(r, "state_dir");
 		lua_pop(r->L, 1);
 	}

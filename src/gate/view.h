@@ -247,8 +247,9 @@ struct view {
 		const char *own;      /* this node's */
 		const char *recorded; /* by the coordinator of the cluster with quorum */
 		const char *unknown;  /* why that could not be read */
-		const char *last;     /* this node's at its last start */
-		bool accepted;        /* `own` says nothing against this node's return */
+		const char *present;  /* like `own`, but also if it is the default */
+		const char *former;   /* under which this node was a member */
+		bool successor;       /* it has moved its data aside to join that cluster */
 	} token;
 	struct {                  /* a cluster to which nothing but an address leads */
 		uint64_t cluster; /* or 0 */

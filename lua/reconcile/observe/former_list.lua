@@ -1,12 +1,14 @@
--- The instance list under which this node became a member. A static or first-boot list stays as it is while the other
--- members are replaced. Only this record tells such an outdated list from one that was changed to name another cluster.
+-- The instance list and the `etcd.token` under which this node was a member. A static or first-boot policy stays as it
+-- is while the other members are replaced. Only this record tells it from one that was changed to name another cluster.
 --
 -- Invariant: a node that is emptied rejoins its cluster if its address, its list and its token are unchanged. After a
--- repair, the address is enough. A list is never recorded merely because it has changed.
+-- repair, the address is enough. Neither a list nor a token is recorded merely because it has changed.
 -- SPDX-License-Identifier: MIT
 local affiliation = require "facts.affiliation"
+local clusters = require "facts.clusters"
 local known_members = require "reconcile.observe.known_members"
 local lazy = require "util.lazy"
+local tables = require "util.tables"
 local token_record = lazy "etcd.token_record"
 
 local former_list = {}
@@ -14,13 +16,18 @@ local former_list = {}
 local STATE_KEY = "listed"
 
 ---@class FormerList
----@field peer_urls string[]
----@field token string?  the digest of the `etcd.token` with which the data was last moved aside on request
+---@field peer_urls string[]?
+---@field token string?  a digest
+---@field successor Id?  the cluster for which the data was moved aside, until the node starts in it
 
----@return FormerList?
+---@return FormerList
 local function recall(run)
 	local record = run.state:recall(STATE_KEY)
-	return type(record) == "table" and type(record.peer_urls) == "table" and record or nil
+	if type(record) ~= "table" then record = {} end
+	if type(record.peer_urls) ~= "table" then record.peer_urls = nil end
+	-- Releases up to 0.8.0 wrote no record, but remembered the token of the last start.
+	if type(record.token) ~= "string" then record.token = token_record.digest(run.state:recall "me" or {}) end
+	return record
 end
 
 local function peer_urls(f)
@@ -30,10 +37,9 @@ local function peer_urls(f)
 	return urls
 end
 
-local function remember(run, f, token)
-	local before = recall(run) or {}
-	run.state:remember(STATE_KEY,
-		{ peer_urls = not f.inventory and before.peer_urls or peer_urls(f), token = token or before.token })
+local function lists_others(f)
+	local here = clusters.myself(f.inventory)
+	return tables.any(f.inventory.instances, function(instance) return instance ~= here and instance.state ~= "dead" end)
 end
 
 -- After a restore or a recovery, the remembered members are those of the replaced cluster.
@@ -47,7 +53,7 @@ end
 ---@param f Facts  with a cluster
 ---@return boolean
 function former_list.leads(run, f)
-	return is_listed(run, f, (recall(run) or {}).peer_urls)
+	return is_listed(run, f, recall(run).peer_urls)
 end
 
 ---Returns what `leads` would return after `accept`.
@@ -58,35 +64,53 @@ function former_list.can_lead(run, f)
 	return is_listed(run, f, peer_urls(f))
 end
 
----Records the list with which this node bootstraps or joins a cluster.
+---Returns the digest of the token under which this node was a member.
 ---@param run Run
----@param f Facts
-function former_list.begin(run, f)
-	if f.inventory then remember(run, f) end
+---@return string?
+function former_list.token(run)
+	return recall(run).token
 end
 
----Records the list if it leads to the cluster by itself, or if a node with data has no record, as after an upgrade.
+---Returns the cluster that `accept` has named, if this node has not started in it yet.
+---@param run Run
+---@return Id?
+function former_list.successor(run)
+	return recall(run).successor
+end
+
+---Records the present list and token, with which this node is about to join a cluster. The caller saves.
+---@param run Run
+---@param f Facts
+---@param successor Id?  that cluster, if it replaces the node's own
+function former_list.accept(run, f, successor)
+	local before = recall(run)
+	run.state:remember(STATE_KEY, { peer_urls = f.inventory and peer_urls(f) or before.peer_urls,
+		token = token_record.digest(f.me) or before.token, successor = successor })
+end
+
+---Accepts the list and the token of a start without data, or of the first start in a cluster. Any other start keeps the
+---former token. Call this before the start is remembered.
+---@param run Run
+---@param f Facts
+---@param cluster_id Id?  in which the node starts as a member
+function former_list.start(run, f, cluster_id)
+	local begins = cluster_id and not f.unproven
+		and (f.data_dir.state == "empty" or not tables.contains(run.state:journal().clusters, cluster_id))
+	if begins then return former_list.accept(run, f) end
+	run.state:remember(STATE_KEY, recall(run))
+end
+
+---Records a member's list if it leads to the cluster, or if none is recorded, as after an upgrade. The token is
+---recorded with it, unless the node lists only itself, as it would for a cluster of its own.
 ---@param run Run
 ---@param f Facts
 function former_list.update(run, f)
-	if not f.cluster or not f.inventory or f.unproven then return end
-	local has_data = f.data_dir.state == "member" or f.data_dir.state == "damaged"
-	if is_listed(run, f, has_data and not recall(run) and peer_urls(f) or nil) then remember(run, f) end
-end
-
----Records the list and the token of a node whose data is about to be moved aside so that it rejoins. The caller saves.
----@param run Run
----@param f Facts
-function former_list.accept(run, f)
-	remember(run, f, token_record.digest(f.me))
-end
-
----Returns whether `accept` has recorded this digest of a token.
----@param run Run
----@param digest string?
----@return boolean
-function former_list.accepts(run, digest)
-	return digest ~= nil and (recall(run) or {}).token == digest
+	if not f.cluster or not f.inventory or f.unproven or f.data_dir.state == "empty" then return end
+	local record, has_data = recall(run), f.data_dir.state == "member" or f.data_dir.state == "damaged"
+	if not is_listed(run, f, has_data and (record.peer_urls or peer_urls(f)) or nil) then return end
+	record.peer_urls = peer_urls(f)
+	record.token = lists_others(f) and token_record.digest(f.me) or record.token
+	run.state:remember(STATE_KEY, record)
 end
 
 return former_list

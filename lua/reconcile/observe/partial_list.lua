@@ -16,8 +16,9 @@ local partial_list = {}
 ---@field unlisted string[]  the names of the running voters that the instance list lacks
 ---@field own string?  the digest of this node's `etcd.token`; nil if that is the default, and the record has another
 ---@field recorded string?  the digest that the cluster's coordinator has recorded
----@field last string?  the digest of this node's token at its last start
----@field accepted boolean?  this node's token says nothing against its return, whatever the cluster has recorded
+---@field present string?  the digest of this node's token, even if that is the default
+---@field former string?  the digest of the token under which this node was a member
+---@field successor boolean  this node has moved its data aside to join this cluster
 ---@field state_dir string  for messages
 ---@field unknown string?  why that could not be read in this pass
 ---@field foreign string?  the refusal of the safety gate, if the cluster is a neighbour's or only remembered
@@ -60,16 +61,16 @@ function partial_list.observe(run, f)
 	local recorded, message, code, status = token_record.read(gateway.via(run, f.cluster), run.policy.keep, f.cluster.id)
 	local transient = token_record.is_transient(code, status)
 	local token = present_token(run, f)
-	local own, last = token_record.digest { token = token }, token_record.digest(run.state:recall "me" or {})
-	local by_default = recorded == token_record.digest { token = DEFAULT_TOKEN } -- the coordinator sets no token
+	local own = token_record.digest { token = token }
 	f.partial_list = { unlisted = unlisted, own = (token ~= DEFAULT_TOKEN or own == recorded) and own or nil,
-		recorded = recorded or nil, unknown = transient and message or nil, last = last, state_dir = run.state.dir,
-		accepted = by_default and own == last or former_list.accepts(run, own) }
+		recorded = recorded or nil, unknown = transient and message or nil, present = own,
+		former = former_list.token(run), successor = former_list.successor(run) == f.cluster.id, state_dir = run.state.dir }
 	local decided = f.unproven and f.inventory or not f.unproven and not transient
 	if decided and not run.overrides["foreign-cluster"] then
 		f.partial_list.foreign, f.partial_list.fault, f.partial_list.advice = gate.foreign_cluster(f)
 	end
 	local ours = own == recorded and token ~= DEFAULT_TOKEN or run.overrides["foreign-cluster"] or has_taken_part(f)
+		or f.partial_list.successor
 	f.partial_list.doubt = f.inventory and not ours and doubt(f, unlisted) or nil
 end
 

@@ -196,7 +196,7 @@ end
 ---@return Id? joined, string?
 function rebuild.rejoin(run, f, permit)
 	local id = assert(permit:take "rejoin".cluster_id)
-	former_list.accept(run, f)
+	former_list.accept(run, f, id)
 	run.state:save() -- a failure must not keep replaced data in place
 	local path, message = installer.aside(run.place, f.now)
 	if not path then return nil, message end

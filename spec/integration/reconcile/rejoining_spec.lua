@@ -5,6 +5,7 @@ local assert = require "luassert"
 local busted = require "busted"
 local damage = require "spec.integration.damage"
 local hex = require "core.etcd".hex
+local history = require "spec.integration.history"
 local kept = require "spec.integration.kept"
 local world = require "spec.integration.world"
 
@@ -60,7 +61,8 @@ local function await_record(w)
 end
 
 -- The cluster began as c, x and y, which c still lists. Then a and b replaced x and y. Returns the ID of c.
-local function outdate(w, verb)
+-- With `successors`, the settings of their etcd, a and b are supervised.
+local function outdate(w, verb, successors)
 	with_old_binary(function()
 		w:list({ "c", "x", "y" }, "c")
 		w:list { "c", "x", "y" }
@@ -68,11 +70,11 @@ local function outdate(w, verb)
 		w:settle "c x y"
 		w:kill "x"
 		w:list { "a", "c", { "x", state = "dead" }, "y", desired = 3 }
-		w:boot "a"
+		start(w, "a", successors and "supervise" or "run", successors)
 		w:converge "a c y"
 		w:kill "y"
 		w:list { "a", "b", "c", { "y", state = "dead" }, desired = 3 }
-		w:boot "b"
+		start(w, "b", successors and "supervise" or "run", successors)
 		w:settle "a b c"
 	end)
 	w:must_put("a", "key", "value")
@@ -154,6 +156,22 @@ busted.describe("a node whose list is outdated", function()
 		assert_rejoins(w, id)
 	end)
 
+	world.it("follows `restore --cluster`, and rejoins although the newer members have another token", function(w)
+		history.configure(w)
+		local id = outdate(w, "supervise", OTHER_TOKEN)
+		kept.settle(w, "a b c")
+		local backup = history.back_up(w, "a", "before")
+		local restore = w:beside("a", "restore", { backup, "--cluster", "--yes", "--timeout=25", etcd = OTHER_TOKEN })
+		assert.equal(0, restore:exit(70))
+		assert_rejoins(w, id)
+
+		id = w:members("a").by.c.id
+		await_record(w)
+		lose_data(w)
+		kept.keep(w, "c")
+		assert_rejoins(w, id)
+	end)
+
 	world.it("is repaired only if it can rejoin, and stays out once it lists other nodes", function(w)
 		local id = found(w, "run")
 		local before = member_ids(w)
@@ -203,17 +221,32 @@ busted.describe("an emptied node that lists only itself", function()
 		end)
 	end
 
-	world.it("rejoins with the same token or none, with another after a repair, and with authentication", function(w)
+	world.it("leaves its cluster alone if the token was changed or removed before the data was lost", function(w)
+		found(w, "run")
+		local before = member_ids(w)
+		for name in ("c b a"):gmatch "%S+" do w:kill(name) end
+		w:list({ "c" }, "c")
+		start(w, "c", "supervise", OTHER_TOKEN):says("starting etcd", 20)
+		w:boot_all "a b"
+		w:converge "a b c"
+		await_record(w) -- c is the only supervisor, so this is its new token
+		lose_data(w)
+		for _, etcd in ipairs { OTHER_TOKEN, { token = false } } do
+			w:boot("c", { etcd = etcd }):says("move the state directory", 5)
+			w:stop "c"
+			world.invariant(assert.equal, before, member_ids(w))
+		end
+	end)
+
+	world.it("rejoins with the same token, with another after a repair, and with authentication", function(w)
 		found(w, "supervise")
 		w:list({ "c", desired = 3 }, "c")
-		for _, etcd in ipairs { {}, { token = false } } do
-			local id = w:members("a").by.c.id
-			lose_data(w)
-			start(w, "c", "run", etcd)
-			assert_rejoins(w, id)
-		end
-
 		local id = w:members("a").by.c.id
+		lose_data(w)
+		w:boot "c"
+		assert_rejoins(w, id)
+
+		id = w:members("a").by.c.id
 		w:stop "c"
 		w.etcd.token = OTHER_TOKEN.token
 		assert.equal(0, repair(w))
@@ -223,7 +256,7 @@ busted.describe("an emptied node that lists only itself", function()
 		etcdctl(w, "user", "add", "root:secret")
 		etcdctl(w, "auth", "enable")
 		world.write(w.root .. "/password", "secret")
-		w.etcd = { user = '"root"', password_file = ("%q"):format(w.root .. "/password") }
+		w.etcd = { token = OTHER_TOKEN.token, user = '"root"', password_file = ("%q"):format(w.root .. "/password") }
 		lose_data(w)
 		w:boot("c", { etcd = { token = '"third"' } }):says("move the state directory", 5)
 		w:stop "c"
