@@ -11,6 +11,7 @@ local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
 local net = require "core.net"
+local proc = require "core.proc"
 local check = require "util.check"
 local datadir = require "etcd.storage.datadir"
 local lazy = require "util.lazy"
@@ -62,24 +63,26 @@ local function by_absolute_path(points)
 	return next(result) and result or nil
 end
 
--- Returns the member whose data is still on another volume, after the node has gone on without that.
+-- Returns the member whose data is still on another volume, after the node has gone on without that, and whether an
+-- earlier start has shown that it served meanwhile.
 local function left_behind(earlier, data_dir, member_id, points)
 	if earlier.data_dir ~= data_dir then return nil end
 	local replaced = member_id and earlier.member_id ~= member_id
 		and (by_absolute_path(earlier.mounts) or {})[data_dir] ~= (points or {})[data_dir]
 	local left = replaced and earlier.member_id or earlier.left
-	return left ~= member_id and left or nil
+	return left ~= member_id and left or nil, not replaced and earlier.served
 end
 
-local function write_entry(run, peer_url, member_id, points, earlier)
+local function write_entry(run, peer_url, member_id, start, earlier)
 	local policy, variables = run.policy, mentioned_variables()
-	points = by_absolute_path(points or earlier.mounts)
+	local points = by_absolute_path(start.points or earlier.mounts)
+	local left, served = left_behind(earlier, absolute(run.place.path), member_id, points)
 	local host = points and unseen_data.host() or {}
 	return locator_files.write(policy.path, {
 		state_dir = absolute(policy.state_dir), data_dir = absolute(run.place.path), wal_dir = absolute(run.place.wal_dir),
 		peer_url = peer_url, member_id = member_id, arguments = arguments_digest(policy.args), variables = variables,
 		environment = environment_digest(variables), mounts = points, machine = host.machine, root = host.root,
-		left = left_behind(earlier, absolute(run.place.path), member_id, points),
+		left = left, served = left and (served or start.serves) or nil,
 	})
 end
 
@@ -88,13 +91,14 @@ end
 ---@param run Run
 ---@param peer_url string?
 ---@param member_id Id?
----@param points table<string, string>?  by directory, its mount point; nil keeps those of the earlier entry
-function locator.record(run, peer_url, member_id, points)
+---@param start {points: table<string, string>?, serves: boolean?}?  by directory, its mount point, or nil to keep those
+---of the earlier entry; whether the member is sure to have quorum
+function locator.record(run, peer_url, member_id, start)
 	local policy = run.policy
 	local stat = peer_url and policy.path and fs.stat(policy.path, { follow = true })
 	if not stat or stat.type ~= "file" then return end
 	local newest, earlier = entries(policy.path)
-	local written = run.place.path and write_entry(run, peer_url, member_id, points, newest[peer_url] or {})
+	local written = run.place.path and write_entry(run, peer_url, member_id, start or {}, newest[peer_url] or {})
 		or { files = {} }
 	for _, entry in ipairs(earlier) do
 		local own = entry.peer_url == peer_url or member_id and entry.member_id == member_id
@@ -108,6 +112,19 @@ function locator.record(run, peer_url, member_id, points)
 		log.warn(("cannot record where this node keeps its data, so a mistake in the policy could hide it: %s. Set "
 			.. "XDG_STATE_HOME to a writable directory that outlasts a reboot"):format(written.error))
 	end
+end
+
+---Records that this node's member has had quorum, which makes the data that it has left behind outdated.
+---@param run Run
+---@param f Facts  with a cluster, and a running etcd
+function locator.confirm(run, f)
+	if f.data_dir.cluster_id ~= f.cluster.id or not run.once("locator served", true) then return end
+	local entry = entries(run.policy.path)[f.me.peer_urls[1]]
+	if not entry or not entry.left or entry.served or entry.member_id ~= f.data_dir.member_id then return end
+	if (fs.stat(entry.file) or {}).uid ~= proc.uid() then return end -- its owner could not read root's file
+	entry.served, entry.file, entry.time, entry.copies = true, nil, nil, nil
+	entry.variables = json.list(entry.variables) --[[@as string[] ]]
+	locator_files.write(run.policy.path, entry)
 end
 
 ---Returns whether an entry was written by a process with these arguments and this environment.
@@ -165,16 +182,18 @@ end
 ---@param data DataDir  what the policy's directory holds
 ---@param newest table<string, LocatorEntry>?  by peer URL, if the caller has just read them
 ---@return table<string, Misplaced>
+---@return boolean?  a database that a node has left behind could be beside its separate WAL, which only `guard` tells
 function locator.misplaced(policy, data, newest)
-	local found, place = {}, datadir.of(policy)
+	local found, place, doubt = {}, datadir.of(policy), nil
 	for url, entry in pairs(policy.path and not data.locked and (newest or entries(policy.path)) or {}) do
 		local other = datadir.at(entry.data_dir, entry.wal_dir)
 		local recorded = has_moved(policy, place, other) and datadir.read(other)
 		if recorded and outranks(recorded, data, locator.same_invocation(entry, policy.args)) then
 			found[url] = { entry = entry, data = recorded, instead = data }
 		end
+		doubt = doubt or entry.left ~= nil and entry.wal_dir ~= nil
 	end
-	return found
+	return found, doubt
 end
 
 local function last_ran(found)
@@ -263,6 +282,7 @@ end
 -- An outdated copy of the member must never start: it has forgotten votes and writes.
 local function may_join(state, cluster)
 	local data = state.data
+	if state.unseen and state.unseen.unfit then return false end
 	return cluster ~= nil and cluster.strong == true and (not state.found or data.state == "empty"
 		or data.state == "hidden" or data.state == "member" and data.member_id ~= state.found.data.member_id)
 end
@@ -278,7 +298,7 @@ function locator.review(run, data, cluster)
 	state.may_join = (state.found or state.unseen) and may_join(state, cluster)
 	if not state.found and not state.unseen then return data end
 	if state.may_join and run.acts and once.per_policy(run, "relocation", true) then
-		log.warn(state.unseen and state.unseen.cause .. ". The cluster has quorum, so this node joins it nevertheless"
+		log.warn(state.unseen and state.unseen.cause .. ". A cluster has quorum, so this node does not wait"
 			or ("%s, but the policy key etcd.data_dir is now %s. The cluster has quorum, so this node joins without that data")
 				:format(last_ran(state.found), run.place.path))
 	end

@@ -28,6 +28,7 @@ local volumes = lazy "etcd.storage.volumes"
 ---@field machine string?  with `mounts`: as in HostIdentity
 ---@field root string?  likewise
 ---@field left Id?  the member whose data the node has left on another volume
+---@field served boolean?  with `left`: the node has since been in a cluster with quorum
 ---@field file string?  where it was read
 ---@field copies string[]?  of the newest entry: all files of its peer URL
 ---@field time number?  when it was written
@@ -84,7 +85,7 @@ local function read(file, place)
 		end
 		return nil
 	end
-	entry.file, entry.time = file, stat.mtime
+	entry.file, entry.time, entry.copies = file, stat.mtime, nil
 	return entry
 end
 

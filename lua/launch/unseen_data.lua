@@ -18,6 +18,7 @@ local unseen_data = {}
 ---@class UnseenData
 ---@field cause string
 ---@field advice string
+---@field unfit boolean?  not even a cluster with quorum can use what the directory holds
 
 local JOINS = "Until then, this node can only join a cluster that has quorum. "
 local RESTORE = "If no node has the data any more, stop the service and run `etcd-bootstrap restore`. "
@@ -86,14 +87,24 @@ local function unmounted_database(run, entry)
 		:format(point, JOINS, START_ANYWAY) }
 end
 
+-- With a separate WAL, only the database returns.
+local function has_former_database(run, data, entry)
+	local members = data.member_id ~= entry.left and run.place.wal_dir and database.members(run.place.database) or {}
+	return tables.find(members, "id", entry.left) and not tables.find(members, "id", data.member_id)
+end
+
 local function returned_data(run, data, entry)
-	if not entry.left or entry.left ~= data.member_id then return nil end
-	local point = type(entry.mounts) == "table" and entry.mounts[entry.data_dir]
+	local point, path = type(entry.mounts) == "table" and entry.mounts[entry.data_dir] or nil, run.place.path
+	if not entry.left or (volumes.holding(path) or { [path] = point })[path] == point then return nil end
+	local unfit = has_former_database(run, data, entry)
+	if not unfit and not (entry.served and entry.left == data.member_id) then return nil end
+	local remount = "Stop the service, and mount or unmount the volumes as they were at the last start. "
 	return {
 		cause = ("%s has the outdated data of member %s, but this node has since run as another member, whose data was on %s")
-			:format(run.place.path, etcd.hex(data.member_id), point and "the volume at " .. point or "the root file system"),
-		advice = "Stop the service, and mount or unmount the volumes as they were at the last start. If you want the "
-			.. "outdated data, which lacks every later write, " .. START_ANYWAY,
+			:format(path, etcd.hex(entry.left), point and "the volume at " .. point or "the root file system"),
+		advice = remount .. (unfit and "The WAL belongs to the newer data, so move that data if you want it here"
+			or "If you want the outdated data, which lacks every later write, " .. START_ANYWAY),
+		unfit = unfit,
 	}
 end
 

@@ -126,6 +126,13 @@ describe("the locator", function()
 			assert.is_nil(found())
 		end)
 
+		it("deletes no file that an entry merely names", function()
+			local file, other = record("old", "http://a:2380", "1"), here:write("other", "")
+			assert(fs.write(file, (assert(fs.read(file)):gsub("^{", ('{"copies":[%q],"file":%q,'):format(other, other)))))
+			scratch.logged(guard.waive(run, pass(EMPTY, {})))
+			assert.same({ true, false }, { fs.stat(other) ~= nil, fs.stat(file) ~= nil })
+		end)
+
 		it("gives way to a restore, and forgets the old data only when that has succeeded", function()
 			local f = pass(EMPTY, {})
 			local restored = guard.waive(run, f)

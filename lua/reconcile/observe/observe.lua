@@ -145,6 +145,7 @@ local function record(run, f)
 	update_journal(run, f)
 	tell_oddities(run, f)
 	if f.me.running and not multihomed.unproven(run, f) then known_members.update(run, f) end
+	if f.cluster and f.me.running and (run.records or run.configured) then locator.confirm(run, f) end
 	if f.cluster and f.data_dir.state == "empty" then calling.prepare(run, f, true) end
 	if f.cluster and f.data_dir.state == "empty" and run.supervisor then witnesses.note_join(run.state, f.cluster) end
 	machines.look_for(run, alive.missing(f))
@@ -345,11 +346,14 @@ local function pass(run)
 	local f = begin_facts(run)
 	if not run.memory.probes then machines.look_for(run, alive.missing(f)) end
 	f.order, f.superseded_by = succession.recall(run, f.data_dir)
-	local restarts = f.data_dir.state == "member" and not f.superseded_by
-		and not next(locator.misplaced(run.policy, f.data_dir))
+	local misplaced, doubt
+	if f.data_dir.state == "member" and not f.superseded_by then
+		misplaced, doubt = locator.misplaced(run.policy, f.data_dir)
+	end
+	local restarts = misplaced and not next(misplaced)
 	local asking, _ <close> = ask_provider(run, f, restarts and restart.likely(run, f) and HEAD_START or nil)
 	local version = etcd_version.ask(run, f.data_dir)
-	local quick = restarts and restart.look(run, f, asking, version)
+	local quick = restarts and not doubt and restart.look(run, f, asking, version)
 	if quick then conclude.restart(f, quick) else full_pass(run, f, asking) end
 	cancel_timers(run, f)
 	if restarts then obtain_certificate(run, f) end -- the member list may name another host of this node

@@ -171,6 +171,44 @@ describe("a node whose volume is not mounted", function()
 		w:must_get("a", "key", "value")
 	end)
 
+	world.it("does not start a restored WAL on the database of a volume that returns", function(w)
+		w:machine("a", { volume = "log" })
+		w.policy.backup = ("{ to = directory { path = %q } }"):format(w.root .. "/backups")
+		local a = node(w, "a")
+		w:list { "a" }
+		w:boot("a", after(a, MOUNT))
+		w:must_put("a", "key", "value")
+		assert.equal(0, w:beside("a", "backup", after(a, MOUNT)):exit())
+		w:stop "a"
+		assert.equal(0, (w:ends("a", { verb = "restore", "latest", "--aside" })))
+		w:boot "a"
+		w:must_put("a", "key", "newer")
+		w:stop "a"
+		waits(w, a, MOUNT, "The WAL belongs to the newer data")
+		shell(a, "rm -r disk/*; mv mnt/* disk")
+		w:boot("a", after(a, MOUNT))
+		w:must_get("a", "key", "newer")
+	end)
+
+	world.it("gives the data on the volume up only once its new cluster has had quorum", function(w)
+		local a = stopped_cluster(w)
+		local undo, override = checkpoint(a), { "--override", "previous-cluster" }
+		w:list { "a", "b" }
+		w:boot("b", { "--no-exec" })
+		bootstraps(w, a, "", { table.unpack(override) })
+		assert.equal(0, (w:ends("a", after(a, MOUNT, { "--no-exec" }))))
+		undo()
+		w:kill "b"
+		w:wipe "b"
+		w:boot("a", override)
+		w:boot "b"
+		w:converge "a b"
+		assert.equal(0, w:beside("a", "finish"):exit())
+		w:kill "a"
+		w:kill "b"
+		waits(w, a, MOUNT, "has the outdated data of member")
+	end)
+
 	world.it("does not revive the data that it has left on the volume, unless an operator says so", function(w)
 		local a = stopped_cluster(w)
 		w.etcd.token = '"other"'
@@ -287,7 +325,7 @@ describe("a node whose volume is not mounted", function()
 		world.write(w.root .. "/foreign", json.encode(marker))
 		assert.equal(5, (w:ends("a", { policy = { marker = ("file { path = %q }"):format(w.root .. "/foreign") } })))
 		assert.equal("a b c", w:members "b".names)
-		w:boot "a":says(HELD .. ". The cluster has quorum")
+		w:boot "a":says(HELD .. ". A cluster has quorum")
 		assert.equal(id, w:converge "a b c")
 		w:must_get("a", "key", "value")
 		w:kill "a"
