@@ -138,7 +138,9 @@ end
 
 local function pre_start_commands(drop_in)
 	local commands = {}
-	for command in drop_in:gsub("\\\n", " "):gmatch "\n%s*ExecStartPre%s*=([^\n]*)" do table.insert(commands, command) end
+	for command in drop_in:gsub("\\\n", " "):gmatch "\n%s*ExecStartPre%s*=([^\n]*)" do
+		table.insert(commands, command .. " ; " .. (version.path(command:match "^[%s@:+!-]*(%S*)") or ""))
+	end
 	return table.concat(commands, "\n")
 end
 

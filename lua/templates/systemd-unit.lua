@@ -34,13 +34,8 @@ SyslogIdentifier=%s
 ExecStart=/bin/sh -c 'eval "$$START_GUARD"; exec "$$@"' update_fence_and_exec %s
 ]]
 
--- A drop-in can restore a snapshot only into an empty directory. If it does not, ExecStart= must put the fence back. So
--- the fence is removed with only the rights of ExecStart=, and returns at once unless systemd still has that command.
-local LIFT_FENCE = [[
-ExecStartPre=-/bin/sh -c ${START_GUARD} remove_fence
-ExecStartPre=-+/bin/sh -c 'systemctl show -p ExecStart "$$1" | grep -q update_fence_and_exec || \
-  eval "$$START_GUARD"' update_fence %n
-]]
+-- A drop-in can restore a snapshot only into an empty directory.
+local LIFT_FENCE = "ExecStartPre=-+/bin/sh -c ${START_GUARD} lift_fence %n\n"
 
 -- A word of ExecStart=, where systemd also replaces $NAME, but in the first.
 local function word(text, i)

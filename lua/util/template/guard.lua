@@ -128,6 +128,7 @@ local function conditions(config, form)
 		requires_link = job.requires_link,
 		fence_suffices = claimed and job.in_fstab and not job.requires_link,
 		fences_again = fences_again,
+		lifts_fence = fences_again and job.drop_in_restores,
 		always_fences = always,
 		fences_lost_data = not always and (job.mounts_unfenced or not job.copies),
 		checks_peers = not always and not job.mounts_unfenced,
@@ -160,6 +161,7 @@ end
 local function service(program, job, record)
 	local settings = SERVICE:format(record)
 	local callers = settings .. (job.fences_again and "update_fence_and_exec" or "")
+		.. (job.drop_in_restores and " lift_fence" or "")
 	local lines = shell_program.terminate(program("unit", callers))
 	for i, line in ipairs(lines) do
 		lines[i] = line:gsub("^\t+", function(tabs) return ("  "):rep(#tabs) end):gsub("[\\']", "\\%0"):gsub("%%", "%%%%")

@@ -93,10 +93,24 @@ update_fence_and_exec() {
 	else
 		update_fence
 	fi
+	require_lifted_fence # if lifts_fence
 	program=$(PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin command -v "$1") || program=$1
 	PATH=${PATH%:/usr/bin:/bin}
 	shift
 	exec "$program" "$@"
+}
+
+# Only while systemd has the ExecStart= that examines the disk again.
+lift_fence() {
+	rm -f "/run/etcd-start-guard.$member"
+	grep -qsx "no data" "$fence_file" || return 0
+	systemctl show -p ExecStart "$1" | grep -q update_fence_and_exec || return
+	touch "/run/etcd-start-guard.$member" && remove_fence
+}
+
+# The unit's user may be unable to put the fence back, or to see restored data. At the next start, root sees that data.
+require_lifted_fence() {
+	! test -e "/run/etcd-start-guard.$member" || has_wal || has_first_start_claim || test -f "$fence_file" || exit 1
 }
 
 # A drop-in or a wrapper may have mounted the volume by now. If a drop-in has replaced ExecStartPre=, the next start gets
@@ -205,6 +219,7 @@ remove_fence() (
 
 has_wal() {
 	set -- "$wal"/*.wal
+	! test -s "$data/member/snap/db" || set -- "$@" "${ETCD_WAL_DIR:-$wal}"/*.wal # if lifts_fence
 	test -z "${MAINPID:-}" || set -- "$@" "/proc/$MAINPID/root$wal"/*.wal # if systemd
 	for file in "$@"; do
 		test -f "$file" && return

@@ -182,6 +182,16 @@ local RESTORES = {
 	{ "a drop-in that uses the job's variables", "files ok", "ok down", drop_in = BEFORE, peers = "$ETCD_INITIAL_CLUSTER" },
 	{ "a drop-in, and --config-file", "empty ok", "ok down", drop_in = BEFORE, exec = CONFIG_FILE, output = "yaml" },
 	{ "a drop-in, and a wrapper with hidden peers", "empty ok", "ok down", drop_in = BEFORE, exec = HIDDEN },
+	{ "a drop-in, and a wrapper with more rights than the unit", "empty ok", "ok down", exec = "$NODE/writable " .. HIDDEN,
+		drop_in = "ExecStartPre=+$NODE/restore true\nReadOnlyPaths=$NODE/point", mount_unit = true },
+	{ "a drop-in with PermissionsStartOnly=, and such a wrapper", "empty ok", "ok down", exec = "$NODE/writable " .. HIDDEN,
+		drop_in = BEFORE .. "\nPermissionsStartOnly=true\nReadOnlyPaths=$NODE/point", mount_unit = true },
+	{ "a drop-in that gives root's new disk to User=", "files ok", "ok down", exec = "$NODE/usr/local/bin/etcd",
+		drop_in = "User=etcd\nExecStartPre=+chmod 755 $NODE/.. $NODE\nExecStartPre=+$NODE/restore chown -R etcd $NODE/point\n"
+			.. "ExecStopPost=+chown -R root $NODE/point", mount_unit = true },
+	{ "a script that a drop-in finds on the PATH", "files ok", "ok down", drop_in = "ExecStartPre=restore-etcd true" },
+	{ "a drop-in, and a PATH without systemctl", "empty ok", "ok down",
+		drop_in = "Environment=PATH=/opt/etcd\nExecStartPre=env PATH=/usr/bin:/bin $NODE/restore true" },
 	{ "upstart, and an override of the pre-start", "files ok", "ok ok", upstart = true,
 		drop_in = "pre-start script\n$NODE/restore true\nend script" },
 }
@@ -200,8 +210,6 @@ local FENCED = {
 		later = "ExecStart=\nExecStart=" .. HIDDEN .. " --logger=zap" },
 	{ "a drop-in whose snapshot is damaged", "empty empty", "ok down", exec = HIDDEN, damaged = true,
 		drop_in = "ExecStartPre=-$NODE/restore true" },
-	{ "a drop-in, and a wrapper with more rights than the unit", "empty ok", "ok down", exec = "$NODE/writable " .. HIDDEN,
-		drop_in = "ExecStartPre=+$NODE/restore true\nReadOnlyPaths=$NODE/point", mount_unit = true },
 }
 
 local function sh(script, node)
@@ -302,6 +310,8 @@ local function live_restore(w, row)
 	node:save("restore", node:expand(RESTORE):format(quote.sh(machine.data), program, quote.sh(machine.data),
 		quote.sh(machine.wal or machine.data .. "/member/wal"), row.peers or peers, w:peer "b"))
 	node:save("peers", "ETCD_INITIAL_CLUSTER_STATE=new\nETCD_INITIAL_CLUSTER=" .. peers)
+	sh("cp restore usr/local/bin/restore-etcd", node)
+	machine.env = { PATH = node.dir .. "/usr/local/bin:" .. os.getenv "PATH" }
 	if row.note then node:save("units/etcd.service.d/note.conf", row.note) end
 	node:command(0, "run", "--no-exec")
 	node:load(row.later)
@@ -348,6 +358,20 @@ describe("a generated job", function()
 			assert.equal(row[RESTORE_RELEASES[os.getenv "RELEASE"]] or "ok down", live_restore(w, row))
 		end)
 	end
+
+	world.it("starts on a WAL that only a drop-in names, if it restores a snapshot", function(w)
+		w:list { "b" }
+		local node = new_node(w, { early = true, drop_in = "ExecStartPre=-etcdutl snapshot restore $NODE/snapshot" })
+		node:command(0, "run", "--no-exec")
+		node:load()
+		assert.equal("created", node:reboot())
+		node:must("systemctl", "start", "etcd") -- waits for ExecStartPost=
+		node:power_off()
+		sh("mv volume/member/wal wal", node)
+		node:load "Environment=ETCD_WAL_DIR=$NODE/wal"
+		assert.equal("opened", node:reboot())
+		w:stop "b"
+	end)
 
 	it("is in every cell as good as the best release", function()
 		local now = {}
