@@ -48,7 +48,8 @@ end
 
 local function visible_clusters(f)
 	local ids = {}
-	for _, id in pairs { f.data_dir.cluster_id, f.superseded_by, (f.damaged or {}).cluster_id } do
+	local lost = f.data_dir.state == "empty" and f.journal.clusters[#f.journal.clusters] or nil
+	for _, id in pairs { f.data_dir.cluster_id, lost, f.superseded_by, (f.damaged or {}).cluster_id } do
 		ids[etcd.hex(id)] = true
 	end
 	if f.marker and f.marker.confirmed then ids[etcd.hex(f.marker.cluster_id)] = true end

@@ -14,11 +14,13 @@ local token_record = lazy "etcd.token_record"
 local former_list = {}
 
 local STATE_KEY = "listed"
+local KEPT = 64 -- peer URLs, unless the present list has more
 
 ---@class FormerList
 ---@field peer_urls string[]?
 ---@field token string?  a digest
 ---@field successor Id?  the cluster for which the data was moved aside, until the node starts in it
+---@field ordered boolean?  an order has named that cluster. The store alone may name another environment's
 
 ---@return FormerList
 local function recall(run)
@@ -71,11 +73,12 @@ function former_list.token(run)
 	return recall(run).token
 end
 
----Returns the cluster that `accept` has named, if this node has not started in it yet.
+---Returns the cluster that `accept` has named, if this node has not started in it yet, and whether an order named it.
 ---@param run Run
----@return Id?
+---@return Id?, boolean?
 function former_list.successor(run)
-	return recall(run).successor
+	local record = recall(run)
+	return record.successor, record.ordered
 end
 
 ---Records the present list and token, with which this node is about to join a cluster. The caller saves.
@@ -85,7 +88,8 @@ end
 function former_list.accept(run, f, successor)
 	local before = recall(run)
 	run.state:remember(STATE_KEY, { peer_urls = f.inventory and peer_urls(f) or before.peer_urls,
-		token = token_record.digest(f.me) or before.token, successor = successor })
+		token = token_record.digest(f.me) or before.token, successor = successor,
+		ordered = f.order and f.order.successor == successor or nil })
 end
 
 ---Accepts the list and the token of a start without data, or of the first start in a cluster. Any other start keeps the
@@ -108,7 +112,11 @@ function former_list.update(run, f)
 	if not f.cluster or not f.inventory or f.unproven or f.data_dir.state == "empty" then return end
 	local record, has_data = recall(run), f.data_dir.state == "member" or f.data_dir.state == "damaged"
 	if not is_listed(run, f, has_data and (record.peer_urls or peer_urls(f)) or nil) then return end
-	record.peer_urls = peer_urls(f)
+	local urls = peer_urls(f)
+	for _, url in ipairs(record.peer_urls or {}) do -- an edit of the list may be undone
+		if #urls < KEPT and not tables.contains(urls, url) then table.insert(urls, url) end
+	end
+	record.peer_urls = urls
 	record.token = lists_others(f) and token_record.digest(f.me) or record.token
 	run.state:remember(STATE_KEY, record)
 end

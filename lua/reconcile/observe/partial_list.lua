@@ -62,9 +62,10 @@ function partial_list.observe(run, f)
 	local transient = token_record.is_transient(code, status)
 	local token = present_token(run, f)
 	local own = token_record.digest { token = token }
+	local successor, ordered = former_list.successor(run)
 	f.partial_list = { unlisted = unlisted, own = (token ~= DEFAULT_TOKEN or own == recorded) and own or nil,
 		recorded = recorded or nil, unknown = transient and message or nil, present = own,
-		former = former_list.token(run), successor = former_list.successor(run) == f.cluster.id, state_dir = run.state.dir }
+		former = former_list.token(run), successor = ordered and successor == f.cluster.id, state_dir = run.state.dir }
 	local decided = f.unproven and f.inventory or not f.unproven and not transient
 	if decided and not run.overrides["foreign-cluster"] then
 		f.partial_list.foreign, f.partial_list.fault, f.partial_list.advice = gate.foreign_cluster(f)

@@ -6,7 +6,9 @@ local busted = require "busted"
 local damage = require "spec.integration.damage"
 local hex = require "core.etcd".hex
 local history = require "spec.integration.history"
+local json = require "core.json"
 local kept = require "spec.integration.kept"
+local tables = require "util.tables"
 local world = require "spec.integration.world"
 
 local OTHER_TOKEN = { token = '"other"' }
@@ -170,6 +172,48 @@ busted.describe("a node whose list is outdated", function()
 		lose_data(w)
 		kept.keep(w, "c")
 		assert_rejoins(w, id)
+	end)
+
+	world.it("follows `restore --cluster` without data, although its list was changed and changed back", function(w)
+		history.configure(w)
+		local id, memory = outdate(w, "supervise", {}), w:machine("c").data .. ".state/memory.json"
+		for _, list in ipairs { { "c", "a", "b" }, { "c", "x", "y" } } do
+			w:list(list, "c")
+			world.wait(function()
+				return tables.contains(json.decode(world.read(memory)).listed.peer_urls, w:peer(list[2]))
+			end, 20, "c records its list")
+		end
+		kept.settle(w, "a b c")
+		local backup = history.back_up(w, "a", "before")
+		for name in ("c b a"):gmatch "%S+" do
+			w:kill(name)
+			world.succeed("rm", "-r", w:machine(name).data .. "/member")
+		end
+		for name in ("c b a"):gmatch "%S+" do kept.keep(w, name):says "wait: " end
+		assert.equal(0, w:beside("a", "restore", { backup, "--cluster", "--yes", "--timeout=25" }):exit(70))
+		assert_rejoins(w, id)
+	end)
+
+	world.it("does not join another environment that was restored from its cluster's backup", function(w)
+		history.configure(w)
+		outdate(w, "supervise", {})
+		kept.settle(w, "a b c")
+		local backup = history.back_up(w, "a", "before")
+		for name in ("c b a"):gmatch "%S+" do w:kill(name) end
+		w:wipe "x"
+		for name in ("x n"):gmatch "%S+" do
+			w:list({ "x", "n" }, name)
+			assert.equal(0, w:beside(name, "restore", { backup, etcd = OTHER_TOKEN }):exit())
+		end
+		for name in ("x n"):gmatch "%S+" do kept.keep(w, name, nil, OTHER_TOKEN) end
+		local staging = hex(w:converge "x n")
+		world.await_match(staging, function()
+			return world.succeed("etcdctl", "--endpoints", w:client "n", "get", "", "--prefix")
+		end)
+		assert.equal(0, w:beside("c", "recover", { "--rejoin", "--yes" }):exit())
+		local run = kept.keep(w, "c")
+		world.wait(function() return run:log():find "added member" or run:log():find "%[foreign%-cluster%]" end, 20, "c decides")
+		world.invariant(assert.not_matches, "added member", run:log())
 	end)
 
 	world.it("is repaired only if it can rejoin, and stays out once it lists other nodes", function(w)
