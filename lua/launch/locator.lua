@@ -273,8 +273,9 @@ function locator.guard(run, f, data)
 	if url and not run.configured and not data.locked and not (f.rebootstrap and data.state == "empty") then
 		local newest, _, failure = entries(run.policy.path)
 		state.found = own_misplaced(run.policy, data, url, newest)
-		state.unseen = not state.found and not f.rebootstrap and data.state ~= "hidden" and data.state ~= "unknown"
+		local unseen = not state.found and data.state ~= "hidden" and data.state ~= "unknown"
 			and unseen_data.find(run, data, own_entry(run, f, newest), failure)
+		state.unseen = unseen and (unseen.unfit or not f.rebootstrap) and unseen or nil
 	end
 	return guarded(run)
 end
