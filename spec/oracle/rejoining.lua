@@ -6,6 +6,7 @@ local conclude = require "facts.conclude"
 local former_list = require "reconcile.observe.former_list"
 local fresh = require "spec.support.fresh"
 local gate = require "core.gate"
+local tables = require "util.tables"
 local token_record = require "etcd.token_record"
 
 local rejoining = {}
@@ -50,9 +51,10 @@ end
 
 local function restart(node)
 	start(node, facts(node, true))
-	local outdated = (node.known or node.lists) == node.lists and node.peers == "refused"
+	local outdated = (not node.known or node.known[node.lists]) and node.peers == "refused"
 	if node.lists == "ab" or node.at == "c" and (node.lists == "" or outdated) then
-		node.known = node.lists
+		node.known = tables.copy(node.known or {}) -- every list under which it has been a member
+		node.known[node.lists] = true
 		if node.lists ~= "" then node.member_token = node.token end
 	end
 end
@@ -92,7 +94,7 @@ end
 local function belongs(node)
 	if node.lists == "ab" then return true end
 	return node.at == "c" and node.token == node.member_token
-		and (node.lists == "" or node.lists == node.known and node.peers == "refused")
+		and (node.lists == "" or (node.known or {})[node.lists] and node.peers == "refused")
 end
 
 local function repair(node)

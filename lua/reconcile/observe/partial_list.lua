@@ -65,7 +65,8 @@ function partial_list.observe(run, f)
 	local successor, ordered = former_list.successor(run)
 	f.partial_list = { unlisted = unlisted, own = (token ~= DEFAULT_TOKEN or own == recorded) and own or nil,
 		recorded = recorded or nil, unknown = transient and message or nil, present = own,
-		former = former_list.token(run), successor = ordered and successor == f.cluster.id, state_dir = run.state.dir }
+		former = former_list.token(run), successor = ordered == true and successor == f.cluster.id,
+		state_dir = run.state.dir }
 	local decided = f.unproven and f.inventory or not f.unproven and not transient
 	if decided and not run.overrides["foreign-cluster"] then
 		f.partial_list.foreign, f.partial_list.fault, f.partial_list.advice = gate.foreign_cluster(f)

@@ -165,7 +165,7 @@ describe("a data volume that is not in /etc/fstab", function()
 	world.it("keeps its data if it is mounted after a restore was staged", function(w)
 		local node = single_node(w, "auto")
 		back_up(w, mounted(node.dir .. "/disk", node.data))
-		world.succeed("rm", "-r", node.data .. ".state")
+		world.succeed("rm", "-r", node.data .. ".state", node.dir .. "/.etcd-bootstrap") -- every record of the volume
 		local stop = inject("signal=STOP", "renameat2", 1) -- takes effect after the rename that completes the staging
 		for _, case in ipairs { { "restore", "latest", status = 1 }, { "run", "--no-exec", status = 0 } } do
 			local run = w:boot("a", { case[2], verb = case[1], wrap = { "unshare", "-m", "strace", "-D", table.unpack(stop, 2) } })
