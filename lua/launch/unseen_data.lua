@@ -52,10 +52,10 @@ local function has_state(run, entry)
 end
 
 -- Returns why the volumes of the last start that `matters` selects are missing, and their mount points. Another
--- container has the volumes that its runtime gives it.
+-- container has the volumes that its runtime gives it, but only the mount table can show that this is one.
 local function missing_volumes(entry, matters)
 	local points, causes, missing = type(entry.mounts) == "table" and entry.mounts or {}, {}, {}
-	if not next(points) or entry.root and entry.root ~= unseen_data.host().root then return nil end
+	if not next(points) or entry.root and volumes.holding() and entry.root ~= unseen_data.host().root then return nil end
 	for _, dir in ipairs(check.sorted(points)) do
 		local point = points[dir]
 		local absent = type(point) == "string" and not tables.contains(missing, point) and matters(dir)

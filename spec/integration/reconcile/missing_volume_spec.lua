@@ -255,6 +255,7 @@ describe("a node whose volume is not mounted", function()
 		end
 		local a = stopped_cluster(w, MOUNT .. container "first")
 		waits(w, a, container "first", HELD)
+		waits(w, a, container "first" .. "umount root/proc;", "and may not be mounted")
 		bootstraps(w, a, container "second")
 	end)
 
