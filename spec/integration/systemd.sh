@@ -16,6 +16,8 @@ cp -a /etc "$dir"
 cp "$@" "$dir/usr/local/bin"
 grep -q ^etcd: /etc/passwd || echo "etcd:x:987:987::/var/lib/etcd:/usr/sbin/nologin" >>"$dir/etc/passwd"
 grep -q ^etcd: /etc/group || echo "etcd:x:987:" >>"$dir/etc/group"
+# An unlisted volume would make the service keep a record of it in /var/tmp, which is the host's.
+echo "$dir/var/lib /var/lib none bind" >"$dir/etc/fstab"
 for unit in basic sysinit shutdown network-online; do cp "/lib/systemd/system/$unit.target" "$dir/units"; done
 # A journal that is kept below DIR/run, and takes nothing from the host's kernel.
 printf '[Journal]\nStorage=volatile\nReadKMsg=no\nAudit=\n' >"$dir/etc/systemd/journald.conf"

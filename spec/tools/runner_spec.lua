@@ -166,6 +166,13 @@ describe("the test runner", function()
 			assert.equal("job\n", fs.read(host .. "/var/lib/other/b"))
 		end)
 
+		it("hides the locator's place in /var/tmp, which stays usable as TMPDIR", function()
+			for _, name in ipairs { "0", "world" } do here:write(("the host/var/tmp/etcd-bootstrap-%s/a"):format(name), "") end
+			assert(os.execute(("chmod 1777 '%s/var/tmp'"):format(host)))
+			local totals, output = run_script 'test "$(stat -c %a var/tmp) $(ls var/tmp)" = "1777 etcd-bootstrap-world"'
+			assert.same({ 1, 0, 0, 0 }, totals, output)
+		end)
+
 		for _, directory in ipairs { "var/lib/etcd.state", "etc/etcd-start-guard", "$HOME/.local/state/etcd-bootstrap" } do
 			it(("fails a job that writes to %s, without a rerun, and keeps the host's"):format(directory), function()
 				local totals, output, count = run_script(('chmod u+w etc var/lib; mkdir -p "%s"; echo job >"%s/a"')
