@@ -36,7 +36,7 @@ function refused_link.find(policy, path)
 	local real = paths.resolved(absolute)
 	local message = real ~= absolute:gsub("/+$", "") and refusal(absolute) or nil
 	if not message or absolute:find "^/proc/" then return message end
-	local advice = ("if you know that the link is right, write %q in the policy instead of %q"):format(real, path)
+	local advice = ("to use that place, write %q in the policy instead of %q"):format(real, path)
 	if path ~= policy.etcd.data_dir or policy.state_dir ~= path .. ".state" then return message, advice end
 	return message, ("%s, and set state_dir = %q, whose default would change too"):format(advice, policy.state_dir)
 end

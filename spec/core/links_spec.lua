@@ -137,6 +137,11 @@ describe("root in another user's directory", function()
 		assert.equal("SECRET\n", fs.read(here:path "private/b"))
 	end)
 
+	root_it("names the target of a dangling link in a refusal", function()
+		sh "USER ln -s ../private/new home/state"
+		assert.matches("leads to the missing file ../private/new.", select(2, fs.write(here:path "home/state", "x")), 1, true)
+	end)
+
 	root_it("prints no control character of that user's", function()
 		sh [[USER mkdir -m 755 "$(printf 'home/a\nb')"; (cd home/a?b; umask 77; touch key)
 			USER sh -c 'cd home; ln -s a?b/key link']]
@@ -218,6 +223,12 @@ describe("root at another user's link to something beside it", function()
 	root_it("reads a file after a rotation, also without capabilities to change its user", function()
 		sh(KEYS .. "ln -s key home/new; mv home/new home/link; touch -h home/link; USER ln -s key home/users")
 		assert.equal("ok ok ", outcomes("setpriv --bounding-set=-setuid,-setgid", "try home/link home/users"))
+	end)
+
+	root_it("reads a file without asking /proc for its mount", function()
+		if not os.execute "unshare -m true 2>/dev/null" then pending "needs a mount namespace" end
+		sh(KEYS .. "USER ln -s key home/link")
+		assert.equal("ok ", outcomes("unshare -m", "mount -t tmpfs none /proc/$$/fdinfo; exec ./binary lua read.lua home/link"))
 	end)
 
 	root_it("has only that user's rights for whatever the user could not rename to the link", function()

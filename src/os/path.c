@@ -43,7 +43,7 @@ struct walk {
 /* Linux's struct statx, which not every libc has. */
 struct extended_stat {
 	uint32_t mask, block_size;
-	uint64_t attributes, before[8], btime[2], ctime[2], after[18];
+	uint64_t attributes, before[8], btime[2], ctime[2], between[4], mount_id, after[13];
 };
 
 /* Why the last path had less than root's rights. */
@@ -160,12 +160,16 @@ static bool is_frozen(int fd)
 	return stat_extended(fd, 0, &st) && (st.attributes & frozen);
 }
 
-/* Return the ID of a file's mount, or -1.  A bind mount need not have another device, and statx
- * reports the mount only since Linux 5.8. */
+/* Return the ID of a file's mount, or -1.  A bind mount need not have another device.  Before
+ * Linux 5.8, this needs /proc. */
 static long mount_of(int fd)
 {
+	const unsigned wanted = 0x1000; /* STATX_MNT_ID */
+	struct extended_stat st = { 0 };
 	char name[40], text[256] = "";
 
+	if (stat_extended(fd, wanted, &st))
+		return (long)st.mount_id;
 	snprintf(name, sizeof name, "/proc/self/fdinfo/%d", fd);
 	int info = open(name, O_RDONLY | O_CLOEXEC);
 	bool ok = info >= 0 && read(info, text, sizeof text - 1) > 0;
@@ -464,15 +468,18 @@ struct user path_writer(const char *text)
 static void explain_link(char *text, size_t size)
 {
 	const char *slash = strrchr(limit.link, '/');
-	char real[PATH_MAX];
+	char real[PATH_MAX], target[PATH_MAX] = "";
 	bool resolved = realpath(limit.link, real) != NULL;
 
+	if (!resolved && readlink(limit.link, target, sizeof target - 1) < 0)
+		*target = '\0';
 	fit(text, size,
 	    " (the link \"%s\" can be changed by uid %u, so root follows it only with that user's "
-	    "rights%s. %s leads to %s. If you know that to be the intended place, put its real "
+	    "rights%s. %s leads to %s%s. If you know that to be the intended place, put its real "
 	    "path in the policy; otherwise remove the link)",
 	    slash ? slash + 1 : limit.link, (unsigned)limit.uid,
-	    limit.assumed ? "" : user_explain(), limit.link, resolved ? real : "a missing file");
+	    limit.assumed ? "" : user_explain(), limit.link, resolved ? real : "the missing file ",
+	    target);
 }
 
 const char *path_explain(int error)
