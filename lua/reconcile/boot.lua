@@ -6,6 +6,7 @@ local fence = require "etcd.storage.fence"
 local fs = require "core.fs"
 local log = require "core.log"
 local observe = require "reconcile.observe.observe"
+local once = require "util.once"
 local runs = require "reconcile.runs"
 local states = require "etcd.storage.state"
 local lazy = require "util.lazy"
@@ -55,8 +56,6 @@ local function repair_data_dir(place)
 		log.warn(("cannot migrate an older etcd-bootstrap's file in the data directory: %s. The next "
 			.. "start tries again"):format(why))
 	end
-	local doubt = datadir.doubt(place)
-	if doubt then log.warn(doubt) end
 end
 
 ---Creates a run that may make this node a member, after checking that etcd could be started.
@@ -90,6 +89,8 @@ function boot.hand_over(run, turn)
 	if turn.action ~= "standby" and not (turn.facts.successor and turn.facts.me.running) then
 		attempt(fence.remove, run.place, "cannot delete %s/proxy, which keeps etcd from starting: %s")
 	end
+	local doubt = datadir.doubt(run.place) -- only now is the data known to be the node's own
+	if once.per_policy(run, "doubtful data", doubt) then log.warn(doubt) end
 	local made, why, code = handover.write(run, turn)
 	if not made then return nil, why, code end
 	if run.policy.register then registration.remind(run.policy) end

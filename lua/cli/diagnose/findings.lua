@@ -58,7 +58,7 @@ local function own_detector(run)
 	return function(s, add)
 		local stopped, doubt = recommendation.stopped_peer(run), datadir.doubt(run.place)
 		if stopped then add("peer-stopped", stopped) end
-		if doubt then add("wal-doubtful", doubt) end
+		if doubt and not s.facts.data_dir.advice then add("wal-doubtful", doubt) end
 		if is_marker_missing(s.facts) then
 			add("marker-missing", "the cluster has quorum, but the bootstrap marker does not exist",
 				("run `%s` to write it, and exempt it from any rule that expires objects"):format(

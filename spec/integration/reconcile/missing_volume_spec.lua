@@ -184,7 +184,13 @@ describe("a node whose volume is not mounted", function()
 		w:boot "a"
 		w:must_put("a", "key", "newer")
 		w:stop "a"
-		waits(w, a, MOUNT, "The WAL belongs to the newer data")
+		local log = waits(w, a, MOUNT, "The WAL belongs to the newer data")
+		local report = w:beside("a", "diagnose", after(a, MOUNT))
+		report:exit(60)
+		assert.matches("The WAL belongs to the newer data", report:stdout(), 1, true)
+		for _, misleading in ipairs { "older than the WAL", "SNAPSHOT_COUNT" } do
+			assert.not_matches(misleading, log .. report:stdout(), 1, true)
+		end
 		waits(w, a, MOUNT, "The WAL belongs to the newer data", { "--override", "previous-cluster" })
 		shell(a, "rm -r disk/*; mv mnt/* disk")
 		w:boot("a", after(a, MOUNT))
