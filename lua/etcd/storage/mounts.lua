@@ -1,6 +1,8 @@
 -- mounts.lua - which volumes should be mounted and are not.  Where a machine may start without them (`nofail`), their
 -- data looks like an empty directory.
 -- SPDX-License-Identifier: MIT
+local tables = require "util.tables"
+
 local mounts = {}
 
 -- A directory without the / at its end.
@@ -77,16 +79,25 @@ function mounts.missing(dirs, mountinfo)
 	end
 end
 
+local MOUNT = "\n(%d+) (%d+) (%S+) (%S+) (%S+) ?(%S*)[^\n]*"
+
+local parsed = {} -- the last mount table, which callers ask about several paths
+
+local function parse(mountinfo)
+	if parsed.text == mountinfo then return parsed.list, parsed.listed end
+	local list, listed = {}, {}
+	for id, parent, device, root, point, flags in ("\n" .. mountinfo):gmatch(MOUNT) do
+		listed[id] = id ~= parent
+		list[#list + 1] = { id = id, parent = parent, device = device, root = root, point = unescape(point), flags = flags }
+	end
+	parsed = { text = mountinfo, list = list, listed = listed }
+	return list, listed
+end
+
 -- Returns the mounts that a lookup of this path crosses, outermost first. Mounts that others hide are not among them.
 local function crossed(mountinfo, path)
-	local all, listed, chain = {}, {}, {}
-	for id, parent, device, root, point, flags in ("\n" .. mountinfo):gmatch "\n(%d+) (%d+) (%S+) (%S+) (%S+) ?(%S*)" do
-		listed[id] = id ~= parent
-		point = unescape(point)
-		if below(point, path) then
-			table.insert(all, { id = id, parent = parent, device = device, root = unescape(root), point = point, flags = flags })
-		end
-	end
+	local list, listed = parse(mountinfo)
+	local all, chain = tables.filter(list, function(mount) return below(mount.point, path) end), {}
 	for depth = 1, #all do
 		local current = chain[depth - 1]
 		for _, mount in ipairs(all) do
@@ -106,7 +117,7 @@ end
 ---@return string?
 function mounts.holding(mountinfo, path)
 	local function source(mount)
-		return mount.device .. " " .. mount.root:gsub("/$", "") .. below(mount.point, path)
+		return mount.device .. " " .. unescape(mount.root):gsub("/$", "") .. below(mount.point, path)
 	end
 	local chain = crossed(mountinfo, path)
 	for _, mount in ipairs(chain) do
