@@ -57,12 +57,13 @@ describe("output", function()
 	end)
 
 	it("sets mode and owner again where somebody has changed them (D13)", function()
-		local spec = { path = here:path "a", template = "env", owner = "0:0" }
+		local is_root = fs.stat("/proc/self", { follow = true }).uid == 0
+		local spec = { path = here:path "a", template = "env", owner = is_root and "0:0" or nil }
 		write { spec }
 		assert(os.execute("chmod 600 " .. here:path "a"))
 		write { spec }
 		assert.is_true(fs.fits(here:path "a", { mode = "0644" }))
-		if fs.stat("/proc/self", { follow = true }).uid ~= 0 then pending "only root gives files away" end
+		if not is_root then pending "only root gives files away" end
 		assert(os.execute("chown 1:1 " .. here:path "a"))
 		write { spec }
 		assert.is_true(fs.fits(here:path "a", { owner = { uid = 0, gid = 0 } }))
