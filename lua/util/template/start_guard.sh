@@ -110,7 +110,8 @@ lift_fence() {
 
 # The unit's user may be unable to put the fence back, or to see restored data. At the next start, root sees that data.
 require_lifted_fence() {
-	! test -e "/run/etcd-start-guard.$member" || has_wal || has_first_start_claim || test -f "$fence_file" || exit 1
+	test -e "/run/etcd-start-guard.$member" || return 0
+	has_wal && test -s "$data/member/snap/db" || has_first_start_claim || test -f "$fence_file" || exit 1
 }
 
 # A drop-in or a wrapper may have mounted the volume by now. If a drop-in has replaced ExecStartPre=, the next start gets

@@ -302,7 +302,8 @@ fi
 exec "$@"
 ]]
 
-local function live_restore(w, row)
+-- Returns a node whose job has been started, and whose etcd has a key. The file `later` is a snapshot with that key.
+local function restoring_node(w, row)
 	w:list { "b" }
 	row.early = true
 	local node, machine, peers = new_node(w, row), w.machines.b, "b=" .. w:peer "b"
@@ -320,6 +321,11 @@ local function live_restore(w, row)
 	node:must("systemctl", "start", "etcd") -- waits for ExecStartPost=
 	world.succeed("etcdctl", "--endpoints", w:client "b", "snapshot", "save", node.dir .. "/later")
 	node:power_off()
+	return node
+end
+
+local function live_restore(w, row)
+	local node = restoring_node(w, row)
 	sh("find data -mindepth 1 -delete", node)
 	local lost = start_without_data(node, "lost")
 	sh("find volume data -mindepth 1 -delete; mv later snapshot", node)
@@ -358,6 +364,19 @@ describe("a generated job", function()
 			assert.equal(row[RESTORE_RELEASES[os.getenv "RELEASE"]] or "ok down", live_restore(w, row))
 		end)
 	end
+
+	world.it("stays down without its database, if it restores a snapshot and cannot put the fence back #invariant", function(w)
+		local node = restoring_node(w, { exec = "$NODE/writable $ETCD", mount_unit = true,
+			drop_in = "ExecStartPre=+$NODE/restore true\nReadOnlyPaths=$NODE/point" })
+		sh("find volume data -mindepth 1 -delete; mv later snapshot", node)
+		assert.equal("opened", node:reboot())
+		node:power_off()
+		node:command(0, "run", "--no-exec")
+		node:load()
+		sh("rm volume/member/snap/*", node)
+		assert.equal("down", node:reboot())
+		w:stop "b"
+	end)
 
 	world.it("starts on a WAL that only a drop-in names, if it restores a snapshot", function(w)
 		w:list { "b" }
