@@ -11,6 +11,7 @@ local log = require "core.log"
 local once = require "util.once"
 local private = require "util.private"
 local standing = require "standing.standing"
+local tables = require "util.tables"
 local task = require "util.task"
 local cluster_file = require "standing.cluster_file"
 local ancestry = lazy "history.timelines.ancestry"
@@ -46,9 +47,20 @@ local function decimal_ids(set)
 	return list
 end
 
-local function visible_clusters(f)
-	local ids = {}
-	local lost = f.data_dir.state == "empty" and f.journal.clusters[#f.journal.clusters] or nil
+-- Returns an emptied node's former cluster, if a cluster that responds may be its successor. One that was restored from
+-- the same store for another environment may have a member's address, but not its name too.
+local function lost_cluster(f, remembered)
+	local function is_remembered(member)
+		local known = tables.find(remembered, "name", member.name)
+		return known and tables.contains(member.peer_urls, known.peer_urls[1])
+	end
+	for _, probe in pairs(f.data_dir.state == "empty" and f.probes or {}) do
+		if tables.any(probe.members or {}, is_remembered) then return f.journal.clusters[#f.journal.clusters] end
+	end
+end
+
+local function visible_clusters(f, remembered)
+	local ids, lost = {}, lost_cluster(f, remembered or {})
 	for _, id in pairs { f.data_dir.cluster_id, lost, f.superseded_by, (f.damaged or {}).cluster_id } do
 		ids[etcd.hex(id)] = true
 	end
@@ -156,9 +168,10 @@ end
 ---(waits) Sets `f.ancestry`, and the evidence of a fork, if more than one cluster is visible or recorded.
 ---@param run Run
 ---@param f Facts
-function succession.observe(run, f)
+---@param remembered Advertised[]?  the members of this node's last cluster
+function succession.observe(run, f, remembered)
 	f.damaged = f.data_dir.state == "damaged" and { cluster_id = succession.cluster_of(run, f.data_dir) } or nil
-	local ids, own = visible_clusters(f), (f.damaged or f.data_dir).cluster_id
+	local ids, own = visible_clusters(f, remembered), (f.damaged or f.data_dir).cluster_id
 	if not ids[2] then return end
 	local history = find_history(run, f, ids)
 	f.ancestry, f.began = {}, {}

@@ -56,4 +56,8 @@ describe("the refusal of a neighbour's cluster", function()
 	it("names the listed learners too among the nodes to remove", function()
 		assert.matches("`discover`: i-a i-b.", refusal(TOKENS.another, "ab", members), 1, true)
 	end)
+
+	it("advises removing no nodes if none is listed", function()
+		assert.matches("%. To join it, set", refusal(TOKENS.another, "", members))
+	end)
 end)

@@ -55,7 +55,7 @@ local function restart(node)
 	if node.lists == "ab" or node.at == "c" and (node.lists == "" or outdated) then
 		node.known = tables.copy(node.known or {}) -- every list under which it has been a member
 		node.known[node.lists] = true
-		if node.lists ~= "" then node.member_token = node.token end
+		if node.lists == "ab" then node.member_token = node.token end
 	end
 end
 

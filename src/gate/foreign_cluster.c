@@ -149,6 +149,11 @@ bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why
 	    "cluster %" PRIx64 " is a neighbour's: it has another `etcd.token`, and discovery does "
 	    "not find its running voter %s (%s)",
 	    v->u, seen_name(m), m->urls.n ? m->urls.at[0] : "no peer URL");
+	if (!lists_other_member(v)) {
+		rule_advise(
+		    why, "To join it, set its `etcd.token`, or pass `--override foreign-cluster`");
+		return false;
+	}
 	rule_advise(why, "Remove that cluster's nodes from the policy key `discover`:");
 	for (size_t i = 0; i < v->roster->n; i++) {
 		const char *id = instance_of(v, &v->roster->at[i]);

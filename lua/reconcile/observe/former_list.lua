@@ -105,7 +105,7 @@ function former_list.start(run, f, cluster_id)
 end
 
 ---Records a member's list if it leads to the cluster, or if none is recorded, as after an upgrade. The token is
----recorded with it, unless the node lists only itself, as it would for a cluster of its own.
+---recorded only with a list that names another member, since any other could be meant for a new cluster.
 ---@param run Run
 ---@param f Facts
 function former_list.update(run, f)
@@ -117,7 +117,7 @@ function former_list.update(run, f)
 		if #urls < KEPT and not tables.contains(urls, url) then table.insert(urls, url) end
 	end
 	record.peer_urls = urls
-	record.token = lists_others(f) and token_record.digest(f.me) or record.token
+	record.token = lists_others(f) and is_listed(run, f) and token_record.digest(f.me) or record.token
 	run.state:remember(STATE_KEY, record)
 end
 

@@ -264,7 +264,7 @@ local function gather(run, f, asking)
 	end
 	probes.doubt(run, f.probes, f.data_dir) -- needs the reading from before the probes: a later one may be ahead of them
 	if f.data_dir.state == "member" then removal.verify(run, f.probes, f.data_dir) end
-	succession.observe(run, f)
+	succession.observe(run, f, (known_members.recall(run)))
 	neighbours.disregard(f, (former_list.successor(run)))
 	inspect_node(run, f)
 	local preview = conclude.preview(f)

@@ -216,6 +216,36 @@ busted.describe("a node whose list is outdated", function()
 		world.invariant(assert.not_matches, "added member", run:log())
 	end)
 
+	for _, verb in ipairs { "run", "supervise" } do
+		world.it(("does not join a restored copy under `%s` that has only taken a member's address"):format(verb), function(w)
+			history.configure(w)
+			w:founded "a b c"
+			local backup = history.back_up(w, "a", "before")
+			for name in ("b a"):gmatch "%S+" do w:kill(name) end
+			lose_data(w)
+			w:machine("s", { address = w:address "a" })
+			w:list({ "s" }, "s")
+			assert.equal(0, w:beside("s", "restore", { backup }):exit())
+			start(w, "s", verb)
+			w:converge "s"
+			w:list { "b", "c", desired = 3 }
+			local status, run = w:ends("c", { "--timeout=2", "--no-exec" })
+			world.invariant(assert.not_matches, "added member", run:log())
+			assert.equal(3, status)
+		end)
+	end
+
+	world.it("stays out with another token, although it has restarted with that and a former list", function(w)
+		outdate(w, "supervise")
+		w:stop "c"
+		start(w, "c", "supervise", OTHER_TOKEN)
+		world.wait(function() return kept.ready(w, "c") end, 20, "c is ready")
+		local before = member_ids(w)
+		lose_data(w)
+		w:boot("c", { etcd = OTHER_TOKEN }):says("`etcd.token` has changed", 5)
+		world.invariant(assert.equal, before, member_ids(w))
+	end)
+
 	world.it("is repaired only if it can rejoin, and stays out once it lists other nodes", function(w)
 		local id = found(w, "run")
 		local before = member_ids(w)
