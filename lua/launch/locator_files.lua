@@ -24,10 +24,12 @@ local volumes = lazy "etcd.storage.volumes"
 ---@field arguments string  a digest of --set and the policy's arguments
 ---@field variables string[]  the environment variables that the policy file mentions
 ---@field environment string  a digest of their values and the working directory
+---@field cluster_id Id?
 ---@field mounts table<string, string>?  by directory, the mount point of its volume
 ---@field machine string?  with `mounts`: as in HostIdentity
 ---@field root string?  likewise
 ---@field left Id?  the member whose data the node has left on another volume
+---@field foreign boolean?  with `left`: that member was of another cluster, and had the same mount point
 ---@field served boolean?  with `left`: the node has since been in a cluster with quorum
 ---@field file string?  where it was read
 ---@field copies string[]?  of the newest entry: all files of its peer URL
@@ -162,7 +164,7 @@ function locator_files.write(path, entry)
 	if not encoded then return { files = {}, error = text } end
 	local name, points = prefix .. locator_files.digest(entry.peer_url) .. ".json", unlisted_volumes(entry)
 	local function is_on_volume(other)
-		return points[1] and tables.contains(points, (volumes.holding(other) or {})[other])
+		return points[1] and tables.contains(points, (volumes.holding(other) or volumes.by_device(other))[other])
 	end
 	local result, safe = { files = {} }, false
 	for _, place in ipairs(list) do

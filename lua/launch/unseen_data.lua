@@ -52,10 +52,10 @@ local function has_state(run, entry)
 end
 
 -- Returns why the volumes of the last start that `matters` selects are missing, and their mount points. Another
--- container has the volumes that its runtime gives it, but only the mount table can show that this is one.
+-- container has the volumes that its runtime gives it.
 local function missing_volumes(entry, matters)
 	local points, causes, missing = type(entry.mounts) == "table" and entry.mounts or {}, {}, {}
-	if not next(points) or entry.root and volumes.holding() and entry.root ~= unseen_data.host().root then return nil end
+	if not next(points) or entry.root and entry.root ~= (unseen_data.host().root or entry.root) then return nil end
 	for _, dir in ipairs(check.sorted(points)) do
 		local point = points[dir]
 		local absent = type(point) == "string" and not tables.contains(missing, point) and matters(dir)
@@ -87,25 +87,46 @@ local function unmounted_database(run, entry)
 		:format(point, JOINS, START_ANYWAY) }
 end
 
--- With a separate WAL, only the database returns.
-local function has_former_database(run, data, entry)
-	local members = data.member_id ~= entry.left and run.place.wal_dir and database.members(run.place.database) or {}
-	return tables.find(members, "id", entry.left) and not tables.find(members, "id", data.member_id)
+---Returns whether a database lists one member, and not another.
+---@param path string
+---@param listed Id
+---@param unlisted Id
+---@return boolean
+function unseen_data.lists_only(path, listed, unlisted)
+	local members = database.members(path)
+	return tables.find(members, "id", listed) ~= nil and not tables.find(members, "id", unlisted)
+end
+
+---Of an entry's member and the one that it has left, returns the one whose database is beside the other's separate WAL.
+---A member that is still catching up can have such a database too, but only within one cluster.
+---@param place table
+---@param data DataDir
+---@param entry LocatorEntry  with `left`
+---@return Id?
+function unseen_data.mismatched_member(place, data, entry)
+	local own = data.member_id
+	local other = own == entry.member_id and entry.left or own == entry.left and entry.member_id
+	return own and other and place.wal_dir and unseen_data.lists_only(place.database, other, own) and other or nil
 end
 
 local function returned_data(run, data, entry)
+	if not entry.left then return nil end
 	local point, path = type(entry.mounts) == "table" and entry.mounts[entry.data_dir] or nil, run.place.path
-	if not entry.left or (volumes.holding(path) or { [path] = point })[path] == point then return nil end
-	local unfit = has_former_database(run, data, entry)
-	if not unfit and not (entry.served and entry.left == data.member_id) then return nil end
+	local moved = (volumes.holding(path) or { [path] = point })[path] ~= point
+	local other = (moved or entry.foreign) and unseen_data.mismatched_member(run.place, data, entry)
 	local remount = "Stop the service, and mount or unmount the volumes as they were at the last start. "
-	return {
+	if other then
+		return { unfit = true,
+			cause = ("%s has the database of member %s, but %s has the WAL of member %s")
+				:format(path, etcd.hex(other), run.place.wal_dir, etcd.hex(data.member_id)),
+			advice = ("%sThe %s belongs to the newer data, so move the rest of that data if you want it here")
+				:format(remount, other == entry.left and "WAL" or "database") }
+	end
+	return moved and entry.served and entry.left == data.member_id and {
 		cause = ("%s has the outdated data of member %s, but this node has since run as another member, whose data was on %s")
 			:format(path, etcd.hex(entry.left), point and "the volume at " .. point or "the root file system"),
-		advice = remount .. (unfit and "The WAL belongs to the newer data, so move that data if you want it here"
-			or "If you want the outdated data, which lacks every later write, " .. START_ANYWAY),
-		unfit = unfit,
-	}
+		advice = remount .. "If you want the outdated data, which lacks every later write, " .. START_ANYWAY,
+	} or nil
 end
 
 -- A move leaves a link in the old place. Until the next start, no record names the new volume.

@@ -29,6 +29,20 @@ function volumes.holding(...)
 	return points
 end
 
+---Like `holding`, for a host without a mount table. It misses a volume that has its parent's device.
+---@param ... string
+---@return table<string, string>
+function volumes.by_device(...)
+	local function device(path) return (fs.stat(path .. "/") or {}).device end
+	local points = {}
+	for _, path in ipairs { ... } do
+		local point = fs.realpath(path) or ""
+		while point:find "^/." and device(point) == device(point:match "^(.*)/") do point = point:match "^(.*)/" end
+		points[path] = point:match "^/.+"
+	end
+	return points
+end
+
 ---Records the volumes that hold the data and WAL directories now.
 ---@param place table
 ---@param holding table<string, string>?  from `volumes.holding`, if the caller has it

@@ -197,6 +197,31 @@ describe("a node whose volume is not mounted", function()
 		w:must_get("a", "key", "newer")
 	end)
 
+	world.it("does not pair a restored member's WAL or database with a replaced volume that returns", function(w)
+		w:machine("a", { volume = "log" })
+		w.policy.backup = ("{ to = directory { path = %q } }"):format(w.root .. "/backups")
+		local function volumes(data, wal)
+			return ("mkdir -p %s %s; mount --bind %s mnt; mount --bind %s log;"):format(data, wal, data, wal)
+		end
+		local old, new = volumes("disk", "wal"), volumes("disk2", "wal2")
+		local a = stopped_cluster(w, old)
+		w:boot("a", after(a, old))
+		w:must_work "a"
+		assert.equal(0, w:beside("a", "backup", after(a, old)):exit())
+		w:stop "a"
+		assert.equal(0, (w:ends("a", after(a, new, { verb = "restore", "latest" }))))
+		w:boot("a", after(a, new))
+		w:must_put("a", "key", "newer")
+		w:stop "a"
+		waits(w, a, volumes("disk", "wal2"), "The WAL belongs to the newer data")
+		waits(w, a, volumes("disk2", "wal"), "The database belongs to the newer data")
+		w:boot("a", after(a, new))
+		w:must_get("a", "key", "newer")
+		w:stop "a"
+		w:boot("a", after(a, old))
+		w:must_get("a", "key", "value")
+	end)
+
 	world.it("gives the data on the volume up only once its new cluster has had quorum", function(w)
 		local a = stopped_cluster(w)
 		local undo, override = checkpoint(a), { "--override", "previous-cluster" }
@@ -262,6 +287,7 @@ describe("a node whose volume is not mounted", function()
 		local a = stopped_cluster(w, MOUNT .. container "first")
 		waits(w, a, container "first", HELD)
 		waits(w, a, container "first" .. "umount root/proc;", "and may not be mounted")
+		waits(w, a, "", HELD)
 		bootstraps(w, a, container "second")
 	end)
 
@@ -355,6 +381,13 @@ describe("a node that cannot read its evidence", function()
 		waits(w, a, listed .. NO_PROC, "/mnt is in /etc/fstab and may not be mounted (cannot read /proc/")
 		bootstraps(w, a, listed .. OWN_DEVICE .. NO_PROC)
 		bootstraps(w, a, fstab(a, "") .. NO_PROC)
+	end)
+
+	world.it("records a volume by its device if it has never had /proc", function(w)
+		local a = node(w, "a")
+		w:list { "a" }
+		bootstraps(w, a, OWN_DEVICE .. NO_PROC)
+		waits(w, a, NO_PROC, "/mnt held etcd's data at the last start and may not be mounted")
 	end)
 
 	world.it("neither bootstraps nor restores while /etc/fstab is unreadable, nor trusts an empty store", function(w)
