@@ -312,7 +312,9 @@ describe("root and /proc", function()
 		if not os.execute(AS_USER .. "unshare -rm true 2>/dev/null") then pending "needs a user namespace" end
 		sh [[USER sh -c 'echo x >home/file; chmod 600 home/file'; mkdir proc; ln -s ../home/file proc/self
 			ln -s /proc/self/fd home/fd; ln -s /proc/self/fd/0 home/stdin; chown -h 4001 home/fd home/stdin]]
-		assert.equal("65534 ok ok ok ok ok ok ok ok denied ", outcomes("USER unshare -r", [[
+		-- The binary's libraries may be in root's home directory.
+		sh "mkdir lib; ldd /proc/$PPID/exe | grep -o '=> /[^ ]*' | cut -c4- | xargs -r cp -t lib"
+		assert.equal("65534 ok ok ok ok ok ok ok ok denied ", outcomes("LD_LIBRARY_PATH=$PWD/lib USER unshare -r", [[
 			printf '%s ' $(stat -c %u /proc)
 			try /proc/self/mountinfo /proc/thread-self/stat /proc/mounts /proc/net/dev /proc/sys/kernel/random/boot_id
 			try home/fd/0 home/stdin <home/file
