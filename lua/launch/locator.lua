@@ -64,50 +64,36 @@ local function by_absolute_path(points)
 	return next(result) and result or nil
 end
 
--- Notes in a new entry the member whose data may still be on another volume, after the node has gone on without that.
--- If the mount point is the same, the volume may have been replaced. That matters beside the WAL of another cluster,
--- unless a volume is known to be missing. A restore by etcdctl 3.4 leaves the former members in the database.
-local function note_left(entry, earlier, place)
-	if earlier.data_dir ~= entry.data_dir then return end
-	local is_new = entry.member_id and earlier.member_id and earlier.member_id ~= entry.member_id
-	local moved = (by_absolute_path(earlier.mounts) or {})[entry.data_dir] ~= (entry.mounts or {})[entry.data_dir]
-	if is_new and moved then
-		entry.left = earlier.member_id
-	elseif is_new and entry.wal_dir and (earlier.cluster_id or entry.cluster_id) ~= entry.cluster_id
-		and (earlier.foreign or not earlier.left)
-		and not unseen_data.lists_only(place.database, earlier.member_id, entry.member_id) then
-		entry.left, entry.foreign = earlier.member_id, true
-	elseif earlier.left ~= entry.member_id then
-		entry.left, entry.foreign, entry.served = earlier.left, earlier.foreign, earlier.served
-	end
+-- Returns the member whose data is still on another volume, after the node has gone on without that, and whether an
+-- earlier start has shown that it served meanwhile.
+local function left_behind(earlier, data_dir, member_id, points)
+	if earlier.data_dir ~= data_dir then return nil end
+	local replaced = member_id and earlier.member_id ~= member_id
+		and (by_absolute_path(earlier.mounts) or {})[data_dir] ~= (points or {})[data_dir]
+	local left = replaced and earlier.member_id or earlier.left
+	return left ~= member_id and left or nil, not replaced and earlier.served
 end
 
 local function write_entry(run, peer_url, member_id, start, earlier)
-	local policy, place, variables = run.policy, run.place, mentioned_variables()
-	local points = by_absolute_path(start.points or earlier.mounts or volumes.by_device(place.path, policy.state_dir))
+	local policy, variables = run.policy, mentioned_variables()
+	local points = by_absolute_path(start.points or earlier.mounts or volumes.by_device(run.place.path, policy.state_dir))
+	local left, served = left_behind(earlier, absolute(run.place.path), member_id, points)
 	local host = points and unseen_data.host() or {}
-	local entry = {
-		state_dir = absolute(policy.state_dir), data_dir = absolute(place.path), wal_dir = absolute(place.wal_dir),
-		peer_url = peer_url, member_id = member_id, cluster_id = start.cluster_id, arguments = arguments_digest(policy.args),
-		variables = variables, environment = environment_digest(variables), mounts = points, machine = host.machine,
-		root = host.root,
-	}
-	note_left(entry, earlier, place)
-	entry.served = entry.left and (entry.served or start.serves) or nil
-	return locator_files.write(policy.path, entry)
+	return locator_files.write(policy.path, {
+		state_dir = absolute(policy.state_dir), data_dir = absolute(run.place.path), wal_dir = absolute(run.place.wal_dir),
+		peer_url = peer_url, member_id = member_id, arguments = arguments_digest(policy.args), variables = variables,
+		environment = environment_digest(variables), mounts = points, machine = host.machine, root = host.root,
+		left = left, served = left and (served or start.serves) or nil,
+	})
 end
-
----@class LocatorStart
----@field points table<string, string>?  by directory, its mount point; nil if the mount table is unreadable
----@field serves boolean?  the member is sure to have quorum
----@field cluster_id Id?
 
 ---Records where a node keeps its data from now on, in place of its earlier entries. With etcd.data_dir = false, it only
 ---removes those. A failure is only logged.
 ---@param run Run
 ---@param peer_url string?
 ---@param member_id Id?
----@param start LocatorStart?
+---@param start {points: table<string, string>?, serves: boolean?}?  by directory, its mount point, or nil to keep those
+---of the earlier entry; whether the member is sure to have quorum
 function locator.record(run, peer_url, member_id, start)
 	local policy = run.policy
 	local stat = peer_url and policy.path and fs.stat(policy.path, { follow = true })
@@ -197,18 +183,16 @@ end
 ---@param data DataDir  what the policy's directory holds
 ---@param newest table<string, LocatorEntry>?  by peer URL, if the caller has just read them
 ---@return table<string, Misplaced>
----@return boolean?  the database may not belong to the separate WAL, which only `guard` tells
 function locator.misplaced(policy, data, newest)
-	local found, place, doubt = {}, datadir.of(policy), nil
+	local found, place = {}, datadir.of(policy)
 	for url, entry in pairs(policy.path and not data.locked and (newest or entries(policy.path)) or {}) do
 		local other = datadir.at(entry.data_dir, entry.wal_dir)
 		local recorded = has_moved(policy, place, other) and datadir.read(other)
 		if recorded and outranks(recorded, data, locator.same_invocation(entry, policy.args)) then
 			found[url] = { entry = entry, data = recorded, instead = data }
 		end
-		doubt = doubt or entry.left and unseen_data.mismatched_member(place, data, entry) ~= nil
 	end
-	return found, doubt
+	return found
 end
 
 local function last_ran(found)

@@ -12,6 +12,7 @@ local locator_files = require "launch.locator_files"
 local paths = require "util.paths"
 local tables = require "util.tables"
 local volumes = require "etcd.storage.volumes"
+local wal = require "etcd.storage.wal"
 
 local unseen_data = {}
 
@@ -87,45 +88,49 @@ local function unmounted_database(run, entry)
 		:format(point, JOINS, START_ANYWAY) }
 end
 
----Returns whether a database lists one member, and not another.
----@param path string
----@param listed Id
----@param unlisted Id
----@return boolean
-function unseen_data.lists_only(path, listed, unlisted)
-	local members = database.members(path)
-	return tables.find(members, "id", listed) ~= nil and not tables.find(members, "id", unlisted)
+-- Returns the index from which on the database of a WAL's member lists that member, if the WAL shows it.
+local function listed_from(place, data)
+	local names, founders = datadir.segments(place) or {}, data.founders or {}
+	local base = names[1] and wal.base(wal.files(place.wal, names))
+	return base or tables.find(founders, "id", data.member_id) and #founders
 end
 
----Of an entry's member and the one that it has left, returns the one whose database is beside the other's separate WAL.
----A member that is still catching up can have such a database too, but only within one cluster.
+---Returns whether a separate WAL is beside another cluster's database, as when a volume returns after a restore.
+---etcd would serve that database, and skip the WAL's writes.
 ---@param place table
 ---@param data DataDir
----@param entry LocatorEntry  with `left`
----@return Id?
-function unseen_data.mismatched_member(place, data, entry)
-	local own = data.member_id
-	local other = own == entry.member_id and entry.left or own == entry.left and entry.member_id
-	return own and other and place.wal_dir and unseen_data.lists_only(place.database, other, own) and other or nil
+---@return boolean
+function unseen_data.has_foreign_database(place, data)
+	local own = data.state == "member" and not data.locked and place.wal_dir and data.member_id
+	local members = own and database.members(place.database) or {}
+	if not own or not members[1] or tables.find(members, "id", own) then return false end
+	local index = listed_from(place, data)
+	if not index or (data.applied or 0) < index or database.removed(place.database, own) then return false end
+	-- After a restore by etcdctl 3.4, only its snapshot file lists a member that has not had quorum.
+	return not (fs.read(("%s/%016x-%016x.snap"):format(place.snap, 1, #(data.founders or {}))) or "")
+		:find(etcd.hex(own), 1, true)
+end
+
+local function foreign_database(run, data)
+	local place = run.place
+	return unseen_data.has_foreign_database(place, data) and {
+		cause = ("%s has the WAL of member %s, but the database in %s is another cluster's")
+			:format(place.wal_dir, etcd.hex(data.member_id), place.path),
+		advice = ("Stop the service, and mount or unmount the volumes so that both belong to one member. If one of them is "
+			.. "lost, move %s/member and %s away, and then rejoin the cluster or restore a backup")
+			:format(place.path, place.wal_dir),
+		unfit = true,
+	} or nil
 end
 
 local function returned_data(run, data, entry)
-	if not entry.left then return nil end
 	local point, path = type(entry.mounts) == "table" and entry.mounts[entry.data_dir] or nil, run.place.path
-	local moved = (volumes.holding(path) or { [path] = point })[path] ~= point
-	local other = (moved or entry.foreign) and unseen_data.mismatched_member(run.place, data, entry)
-	local remount = "Stop the service, and mount or unmount the volumes as they were at the last start. "
-	if other then
-		return { unfit = true,
-			cause = ("%s has the database of member %s, but %s has the WAL of member %s")
-				:format(path, etcd.hex(other), run.place.wal_dir, etcd.hex(data.member_id)),
-			advice = ("%sThe %s belongs to the newer data, so move the rest of that data if you want it here")
-				:format(remount, other == entry.left and "WAL" or "database") }
-	end
-	return moved and entry.served and entry.left == data.member_id and {
+	if not (entry.left and entry.served and entry.left == data.member_id) then return nil end
+	return (volumes.holding(path) or { [path] = point })[path] ~= point and {
 		cause = ("%s has the outdated data of member %s, but this node has since run as another member, whose data was on %s")
 			:format(path, etcd.hex(entry.left), point and "the volume at " .. point or "the root file system"),
-		advice = remount .. "If you want the outdated data, which lacks every later write, " .. START_ANYWAY,
+		advice = "Stop the service, and mount or unmount the volumes as they were at the last start. If you want the "
+			.. "outdated data, which lacks every later write, " .. START_ANYWAY,
 	} or nil
 end
 
@@ -157,7 +162,9 @@ function unseen_data.find(run, data, entry, failure)
 	if data.claim and data.claim.kind == "join" then return nil end -- the cluster may need this node's vote
 	if data.unverified then return unreadable(data.unverified, "") end
 	if run.restores then return nil end
-	if data.state ~= "empty" then return entry and (returned_data(run, data, entry) or unmounted_database(run, entry)) end
+	if data.state ~= "empty" then
+		return foreign_database(run, data) or entry and (returned_data(run, data, entry) or unmounted_database(run, entry))
+	end
 	failure = failure or run.state and run.state.unreadable
 	return entry and (unmounted(run, entry) or old_directory(run, entry) or moved_away(run, entry))
 		or failure and unreadable(failure, RESTORE) or nil

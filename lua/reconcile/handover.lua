@@ -309,8 +309,7 @@ function handover.write(run, turn)
 	if not run.supervisor then generated_job.report_unguarded(run, made, texts) end
 	local serves = f.cluster and f.cluster.id == made.cluster_id or f.data_dir.standalone or #(plan.members or {}) == 1
 	if not f.me.running then
-		locator.record(run, f.me.peer_urls[1], made.member_id,
-			{ points = points, serves = serves and true, cluster_id = made.cluster_id })
+		locator.record(run, f.me.peer_urls[1], made.member_id, { points = points, serves = serves and true })
 	end
 	if plan.action == "new" and made.cluster_id then -- an earlier cluster may have had the same ID
 		succession.forget(run.state)

@@ -46,6 +46,7 @@ local tables = require "util.tables"
 local tentative = require "reconcile.observe.tentative"
 local told = require "etcd.overrides"
 local twin = later "standing.twin"
+local unseen_data = later "launch.unseen_data"
 local witnesses = later "reconcile.observe.witnesses"
 
 local look = {}
@@ -346,14 +347,12 @@ local function pass(run)
 	local f = begin_facts(run)
 	if not run.memory.probes then machines.look_for(run, alive.missing(f)) end
 	f.order, f.superseded_by = succession.recall(run, f.data_dir)
-	local misplaced, doubt
-	if f.data_dir.state == "member" and not f.superseded_by then
-		misplaced, doubt = locator.misplaced(run.policy, f.data_dir)
-	end
-	local restarts = misplaced and not next(misplaced)
+	local restarts = f.data_dir.state == "member" and not f.superseded_by
+		and not next(locator.misplaced(run.policy, f.data_dir))
+		and not (run.place.wal_dir and unseen_data.has_foreign_database(run.place, f.data_dir))
 	local asking, _ <close> = ask_provider(run, f, restarts and restart.likely(run, f) and HEAD_START or nil)
 	local version = etcd_version.ask(run, f.data_dir)
-	local quick = restarts and not doubt and restart.look(run, f, asking, version)
+	local quick = restarts and restart.look(run, f, asking, version)
 	if quick then conclude.restart(f, quick) else full_pass(run, f, asking) end
 	cancel_timers(run, f)
 	if restarts then obtain_certificate(run, f) end -- the member list may name another host of this node

@@ -13,6 +13,7 @@ local OWN_DEVICE = "mount -t tmpfs none mnt;"
 local NO_PROC = "mount -t tmpfs none /proc;"
 local AS_USER = "set -- setpriv --reuid=4001 --regid=4001 --clear-groups ../program \"${@:2}\";"
 local HELD = "/mnt held etcd's data at the last start and is not mounted"
+local FOREIGN = "is another cluster's"
 
 local function node(w, name)
 	if proc.uid() ~= 0 or assert(proc.run { "unshare", "-m", "true", timeout = 20 }).status ~= 0 then
@@ -184,14 +185,14 @@ describe("a node whose volume is not mounted", function()
 		w:boot "a"
 		w:must_put("a", "key", "newer")
 		w:stop "a"
-		local log = waits(w, a, MOUNT, "The WAL belongs to the newer data")
+		local log = waits(w, a, MOUNT, FOREIGN)
 		local report = w:beside("a", "diagnose", after(a, MOUNT))
 		report:exit(60)
-		assert.matches("The WAL belongs to the newer data", report:stdout(), 1, true)
+		assert.matches(FOREIGN, report:stdout(), 1, true)
 		for _, misleading in ipairs { "older than the WAL", "SNAPSHOT_COUNT" } do
 			assert.not_matches(misleading, log .. report:stdout(), 1, true)
 		end
-		waits(w, a, MOUNT, "The WAL belongs to the newer data", { "--override", "previous-cluster" })
+		waits(w, a, MOUNT, FOREIGN, { "--override", "previous-cluster" })
 		shell(a, "rm -r disk/*; mv mnt/* disk")
 		w:boot("a", after(a, MOUNT))
 		w:must_get("a", "key", "newer")
@@ -210,16 +211,51 @@ describe("a node whose volume is not mounted", function()
 		assert.equal(0, w:beside("a", "backup", after(a, old)):exit())
 		w:stop "a"
 		assert.equal(0, (w:ends("a", after(a, new, { verb = "restore", "latest" }))))
+		waits(w, a, volumes("disk", "wal2"), FOREIGN)
 		w:boot("a", after(a, new))
 		w:must_put("a", "key", "newer")
 		w:stop "a"
-		waits(w, a, volumes("disk", "wal2"), "The WAL belongs to the newer data")
-		waits(w, a, volumes("disk2", "wal"), "The database belongs to the newer data")
+		waits(w, a, volumes("disk", "wal2"), FOREIGN)
+		waits(w, a, volumes("disk2", "wal"), FOREIGN)
 		w:boot("a", after(a, new))
 		w:must_get("a", "key", "newer")
 		w:stop "a"
 		w:boot("a", after(a, old))
 		w:must_get("a", "key", "value")
+	end)
+
+	world.it("starts a separate WAL that etcdctl has restored, although the database lists only the former member", function(w)
+		local a = w:machine("a", { volume = "log" })
+		local file = w.root .. "/snapshot.db"
+		w:founded "a"
+		w:must_put("a", "key", "value")
+		for _, token in ipairs { "first", "second", "first" } do
+			world.succeed("etcdctl", "--endpoints", w:client "a", "snapshot", "save", file)
+			w:stop "a"
+			world.succeed("rm", "-r", a.data, a.wal)
+			world.succeed("etcdctl", "snapshot", "restore", file, "--data-dir", a.data, "--wal-dir", a.wal, "--name=a",
+				"--initial-cluster=a=" .. w:peer "a", "--initial-advertise-peer-urls", w:peer "a", "--initial-cluster-token", token)
+			w:boot "a"
+			w:must_get("a", "key", "value")
+		end
+	end)
+
+	world.it("does not pair the WAL of a member that has joined a restored cluster with its former database", function(w)
+		local b = w:machine("b", { volume = "log" })
+		w:founded "a b"
+		for i = 1, 20 do w:must_put("b", "key", tostring(i)) end
+		world.succeed("etcdctl", "--endpoints", w:client "a", "snapshot", "save", w.root .. "/snapshot.db")
+		for _, name in ipairs { "b", "a" } do w:stop(name) end
+		shell(b, "mv data/member old; rm -r log/*")
+		w:list({ "a" }, "a")
+		assert.equal(0, (w:ends("a", { verb = "restore", w.root .. "/snapshot.db", "--aside" })))
+		w:boot "a"
+		w:must_work "a"
+		w:boot "b"
+		assert.equal(0, w:beside("b", "finish"):exit())
+		w:kill "b"
+		shell(b, "cp old/snap/db data/member/snap/db")
+		waits(w, b, "", FOREIGN)
 	end)
 
 	world.it("gives the data on the volume up only once its new cluster has had quorum", function(w)
