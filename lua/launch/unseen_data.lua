@@ -88,11 +88,13 @@ local function unmounted_database(run, entry)
 		:format(point, JOINS, START_ANYWAY) }
 end
 
--- Returns the index from which on the database of a WAL's member lists that member, if the WAL shows it.
+-- Returns an index, and a member that a WAL's database lists or has removed from that index on, if the WAL shows one.
 local function listed_from(place, data)
-	local names, founders = datadir.segments(place) or {}, data.founders or {}
+	local names = datadir.segments(place) or {}
 	local base = names[1] and wal.base(wal.files(place.wal, names))
-	return base or tables.find(founders, "id", data.member_id) and #founders
+	if base or not names[1] then return base, data.member_id end
+	local initial = (wal.segment(place.wal .. "/" .. names[1]) or {}).founders or {}
+	return initial[1] and #initial, (tables.find(initial, "id", data.member_id) or initial[1] or {}).id
 end
 
 ---Returns whether a separate WAL is beside another cluster's database, as when a volume returns after a restore.
@@ -104,11 +106,13 @@ function unseen_data.has_foreign_database(place, data)
 	local own = data.state == "member" and not data.locked and place.wal_dir and data.member_id
 	local members = own and database.members(place.database) or {}
 	if not own or not members[1] or tables.find(members, "id", own) then return false end
-	local index = listed_from(place, data)
-	if not index or (data.applied or 0) < index or database.removed(place.database, own) then return false end
-	-- After a restore by etcdctl 3.4, only its snapshot file lists a member that has not had quorum.
-	return not (fs.read(("%s/%016x-%016x.snap"):format(place.snap, 1, #(data.founders or {}))) or "")
-		:find(etcd.hex(own), 1, true)
+	local index, id = listed_from(place, data)
+	if not index or (data.applied or 0) < index then return false end
+	if tables.find(members, "id", id) or database.removed(place.database, id) then return false end
+	-- After a restore by etcdctl 3.4, only its snapshot file lists a member that has not caught up yet.
+	return not tables.any(fs.list(place.snap) or {}, function(name)
+		return name:find "^0+1%-%x+%.snap$" and (fs.read(place.snap .. "/" .. name) or ""):find(etcd.hex(own), 1, true)
+	end)
 end
 
 local function foreign_database(run, data)

@@ -86,6 +86,21 @@ local function checkpoint(m)
 	return function() shell(m, "rm -rf mnt/* .etcd-bootstrap; cp -a entries .etcd-bootstrap") end
 end
 
+local function restore_by_etcdctl(w, file, token)
+	local a = w:machine "a"
+	world.succeed("rm", "-r", a.data, a.wal)
+	world.succeed("etcdctl", "snapshot", "restore", file, "--data-dir", a.data, "--wal-dir", a.wal, "--name=a",
+		"--initial-cluster=a=" .. w:peer "a", "--initial-advertise-peer-urls", w:peer "a", "--initial-cluster-token", token)
+end
+
+-- Writes until the node's WAL has a second segment.
+local function fill_segment(w, m)
+	w:must_work(m.name)
+	shell(m, ("until ls %s/0*1-*.wal; do head -c 1400000 /dev/zero | etcdctl --endpoints %s put large; done")
+		:format(m.wal, w:client(m.name)))
+	w:must_put(m.name, "filled", "yes")
+end
+
 describe("a node whose volume is not mounted", function()
 	world.it("creates no cluster by any route, and names what lifts the wait", function(w)
 		local a = stopped_cluster(w)
@@ -225,16 +240,14 @@ describe("a node whose volume is not mounted", function()
 	end)
 
 	world.it("starts a separate WAL that etcdctl has restored, although the database lists only the former member", function(w)
-		local a = w:machine("a", { volume = "log" })
+		w:machine("a", { volume = "log" })
 		local file = w.root .. "/snapshot.db"
 		w:founded "a"
 		w:must_put("a", "key", "value")
 		for _, token in ipairs { "first", "second", "first" } do
 			world.succeed("etcdctl", "--endpoints", w:client "a", "snapshot", "save", file)
 			w:stop "a"
-			world.succeed("rm", "-r", a.data, a.wal)
-			world.succeed("etcdctl", "snapshot", "restore", file, "--data-dir", a.data, "--wal-dir", a.wal, "--name=a",
-				"--initial-cluster=a=" .. w:peer "a", "--initial-advertise-peer-urls", w:peer "a", "--initial-cluster-token", token)
+			restore_by_etcdctl(w, file, token)
 			w:boot "a"
 			w:must_get("a", "key", "value")
 		end
@@ -256,6 +269,41 @@ describe("a node whose volume is not mounted", function()
 		w:kill "b"
 		shell(b, "cp old/snap/db data/member/snap/db")
 		waits(w, b, "", FOREIGN)
+	end)
+
+	world.it("does not pair a long WAL of a cluster that was bootstrapped again with a former database", function(w)
+		local b = w:machine("b", { volume = "log" })
+		w:founded "a b"
+		for i = 1, 20 do w:must_put("b", "key", tostring(i)) end
+		for _, name in ipairs { "b", "a" } do w:stop(name) end
+		shell(b, "mv data/member old; rm -r log/*")
+		w:wipe "a"
+		w.etcd.token = '"second"'
+		w:list({ "a" }, "a")
+		w:boot "a"
+		w:must_work "a"
+		w:boot "b"
+		assert.equal(0, w:beside("b", "finish"):exit())
+		fill_segment(w, b)
+		w:kill "b"
+		assert.equal(0, (w:ends("b", { "--no-exec" })))
+		shell(b, "cp old/snap/db data/member/snap/db")
+		waits(w, b, "", FOREIGN)
+	end)
+
+	world.it("starts a long WAL whose member, restored by etcdctl, is not yet in its database", function(w)
+		local a, file = w:machine("a", { volume = "log" }), w.root .. "/snapshot.db"
+		w:founded "a"
+		world.succeed("etcdctl", "--endpoints", w:client "a", "snapshot", "save", file)
+		w:stop "a"
+		restore_by_etcdctl(w, file, "second")
+		shell(a, "cp data/member/snap/db restored")
+		w:boot "a"
+		fill_segment(w, a)
+		w:stop "a"
+		shell(a, "cp restored data/member/snap/db")
+		w:boot "a"
+		w:must_get("a", "filled", "yes")
 	end)
 
 	world.it("gives the data on the volume up only once its new cluster has had quorum", function(w)
