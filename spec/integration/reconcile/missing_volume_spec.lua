@@ -464,6 +464,7 @@ describe("a node that cannot read its evidence", function()
 		shell(a, "rm -r .etcd-bootstrap")
 		waits(w, a, listed .. NO_PROC, "/mnt is in /etc/fstab and may not be mounted (cannot read /proc/")
 		bootstraps(w, a, listed .. OWN_DEVICE .. NO_PROC)
+		shell(a, "rm -r .etcd-bootstrap") -- that start has recorded its volume
 		bootstraps(w, a, fstab(a, "") .. NO_PROC)
 	end)
 
