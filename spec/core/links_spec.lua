@@ -309,9 +309,10 @@ end)
 
 describe("root and /proc", function()
 	-- No process in a chroot can create a user namespace.
-	local namespace_it = os.execute(AS_USER .. "unshare -rm true 2>/dev/null") and root_it or function() end
+	local namespace_it = os.getenv "IN_CHROOT" and function() end or root_it
 
 	namespace_it("reads its own process in a user namespace, but nothing on the word of an unmapped user", function()
+		if not os.execute(AS_USER .. "unshare -rm true 2>/dev/null") then pending "needs a user namespace" end
 		sh [[USER sh -c 'echo x >home/file; chmod 600 home/file'; mkdir proc; ln -s ../home/file proc/self
 			ln -s /proc/self/fd home/fd; ln -s /proc/self/fd/0 home/stdin; chown -h 4001 home/fd home/stdin]]
 		-- The binary's libraries may be in root's home directory.
