@@ -171,7 +171,8 @@ local function existing(members, probes, inventory)
 	return result
 end
 
----(waits) The desired size tells whether the cluster is being deleted. Without one, the other voters' instances do.
+---(waits) The desired size tells whether the cluster is being deleted. Without one, the other voters' instances do. A
+---stopped one counts, since it may be about to return, and then lacks the writes that only the leaving voters have.
 ---@private
 function termination:is_disbanded(notice, f)
 	if self.desired and self.desired > 0 then return false end
@@ -195,6 +196,12 @@ function termination:hold(notice, f)
 	end
 	if (clusters.myself(f.inventory) or {}).state == "leaving" then self.desired = f.inventory.desired end
 	if not notice.finished and self:is_hold_over(notice, f) then return self:release() end
+	local is_overdue = notice.since and task.now() - notice.since > termination.HOLD
+	if self.once("overdue", notice.needed and not notice.finished and is_overdue or nil) then
+		log.warn("quorum depends on this member, so it keeps delaying the termination of its instance. Start or "
+			.. "replace the voters that are down. To delete the cluster, set the desired capacity of all its groups "
+			.. "to zero, and terminate its other instances")
+	end
 	local held, hold_error
 	if notice.busy and not notice.finished then held, hold_error = notice.busy() end
 	if self.once("hold", not held and hold_error or nil) then

@@ -53,7 +53,7 @@ end
 
 -- Node a has been draining for longer than the ordinary hold. `desired` is the size in an instance list that shows it
 -- as leaving; without it, the list has no lifecycle states. The voters in `first` were up meanwhile.
--- Returns a function that runs a pass with the given voters up.
+-- Returns a function that runs a pass with the given voters up, and returns its log.
 local function draining(group, desired, first)
 	local notices = notices_of(group)
 	local job = termination.new((supervisor.services { notice = function() return notices.look() end }))
@@ -69,7 +69,7 @@ local function draining(group, desired, first)
 		f.cluster = #working > 1 and { id = build.CLUSTER, leader = build.id "b", members = members, alarms = {} } or nil
 		liveness.match(f.inventory, f.cluster)
 		for name in working:gmatch "." do f.probes[name] = build.etcd(name, "quorum", members) end
-		scratch.logged(job.step, job, f)
+		return table.concat((scratch.logged(job.step, job, f)), "\n")
 	end
 	pass(first or "abc", true)
 	pass(first or "abc", true)
@@ -142,10 +142,22 @@ describe("the termination hook of a voter that quorum needs", function()
 			group.failures.read = case.always and case.read
 			local pass = draining(group, case.desired, case.first)
 			group.lifecycle, group.failures.read = "Terminating:Wait", case.read
-			pass(case.working or "ab", true)
-			assert.equal(case[1]:find "^is held" and "Terminating:Wait" or "Terminating:Proceed", group.lifecycle)
+			local log, is_held = pass(case.working or "ab", true) .. pass(case.working or "ab", true), case[1]:find "^is held" ~= nil
+			assert.equal(is_held and "Terminating:Wait" or "Terminating:Proceed", group.lifecycle)
+			assert.equal(is_held, log:find "keeps delaying" ~= nil)
 		end)
 	end
+
+	it("is explained once when it outlasts the ordinary hold, and completed if the operator follows the advice", function()
+		local group = new_group { capacity = 0, b = "Terminating", source = "aws.tags", state = "unknown" }
+		local pass = draining(group, nil, "ab")
+		group.lifecycle = "Terminating:Wait"
+		assert.matches("warn: quorum depends on this member.*terminate its other instances", pass("ab", true))
+		assert.same({ "", "Terminating:Wait" }, { pass("ab", true), group.lifecycle })
+		group.state = "dead"
+		pass("ab", true)
+		assert.equal("Terminating:Proceed", group.lifecycle)
+	end)
 
 	it("is completed once voters that were seen terminating have gone, although discovery fails", function()
 		local group = new_group { capacity = 0, b = "Terminating", c = "Terminating", source = "aws.tags" }
