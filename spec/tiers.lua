@@ -87,14 +87,15 @@ return {
 	{
 		name = "aws",
 		about = "the rest of AWS on moto, with the CloudFormation, Terraform and cloud-init examples",
-		needs = { deps = { "deploy" }, go = { "etcdutl", "metadata-mock" }, python = { "moto" }, conda = { "opentofu" } },
+		needs = { deps = { "deploy", "chaos" }, go = { "etcdutl", "metadata-mock" }, python = { "moto" }, conda = { "opentofu" } },
 		sources = { "lua/cloud/aws/", "lua/providers/aws", "lua/registrars/aws/", "lua/registrars/route53.lua",
-			"lua/registrars/target_group.lua", "src/crypto/", "examples/", "spec/integration/autoscaling" },
+			"lua/registrars/target_group.lua", "src/crypto/", "examples/", "spec/integration/autoscaling",
+			"spec/integration/hooked_group.lua", "lua/supervisor/jobs/termination.lua" },
 		specs = {
 			"integration/examples/dropins", "integration/cloud/machines", "integration/cloud/aws_answers",
 			"integration/cloud/cloudformation", "integration/cloud/lifecycle_hooks", "integration/examples/deployment",
-			"integration/cloud/registrars", "integration/cloud/permissions", "integration/cloud/regions",
-			"integration/cloud/cloud", "integration/cloud/any_service",
+			"integration/cloud/termination_hook", "integration/cloud/registrars", "integration/cloud/permissions",
+			"integration/cloud/regions", "integration/cloud/cloud", "integration/cloud/any_service",
 		},
 	},
 	{

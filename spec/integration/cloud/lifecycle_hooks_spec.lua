@@ -2,67 +2,18 @@
 -- tests cover other groups, roles and policies.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
-local autoscaling = require "spec.integration.autoscaling"
 local fs = require "core.fs"
-local json = require "core.json"
+local hooked_group = require "spec.integration.hooked_group"
 local kept = require "spec.integration.kept"
 local resizing = require "spec.integration.resizing"
 local world = require "spec.integration.world"
 
-local VOTER = { name = "voter", transition = "autoscaling:EC2_INSTANCE_LAUNCHING", heartbeat_timeout = 7200 }
-local LEAVE = { name = "leave", transition = "autoscaling:EC2_INSTANCE_TERMINATING", heartbeat_timeout = 7200 }
+local it, instance, await_launches = hooked_group.it, hooked_group.instance, hooked_group.await_launches
+local await_state, await_in_service = hooked_group.await_state, hooked_group.await_in_service
+local await_heartbeats = hooked_group.await_heartbeats
+
+local VOTER, LEAVE, ROLE = hooked_group.VOTER, hooked_group.LEAVE, hooked_group.ROLE
 local IN_SERVICE = "{ aws.in_service { hook = 'voter' } }"
-local QUICK = { launch_delay = 1, boot = 1, pending = 1, proceed = 1, terminating = 1, shutdown = 1, rollout_start = 1,
-	initial_health_check = 1, listing_lag = 0 }
-
--- A role without the optional permissions.
-local ROLE = { "ec2:DescribeInstances", "autoscaling:DescribeAutoScalingGroups", "autoscaling:DescribeAutoScalingInstances",
-	"autoscaling:CompleteLifecycleAction", "autoscaling:RecordLifecycleActionHeartbeat", "autoscaling:DescribeLifecycleHooks" }
-
-local function instance(group, id)
-	for _, one in ipairs(group:state(0).instances) do
-		if one.id == id then return one end
-	end
-end
-
-local function await_state(group, id, lifecycle)
-	world.await_same(lifecycle, function() return instance(group, id).lifecycle end)
-end
-
--- Waits until the group has launched that many further instances, and returns their names.
-local function await_launches(w, group, count)
-	local new = world.wait(function()
-		local found = {}
-		for _, one in ipairs(group:state(0).instances) do found[#found + 1] = one.powered and not w.machines[one.id] and one or nil end
-		return found[count] and found
-	end, 20, "the group launches an instance")
-	for i, one in ipairs(new) do
-		new[i] = w:machine(one.id, { address = one.address, env = group:environment(one, w.root) }).name
-	end
-	return table.concat(new, " ")
-end
-
--- test(w, group, names) gets a new group. `config` has the simulator's settings, and `pending` of its timing.
-local function it(title, config, test)
-	world.it(title, function(w)
-		local group = autoscaling.start(w.net .. ".250", w.root)
-		local _ <close> = setmetatable({}, { __close = function() group:stop() end })
-		local timing = { pending = config.pending }
-		for name, seconds in pairs(QUICK) do timing[name] = timing[name] or seconds end
-		group:create { size = config.size, hooks = json.list(config.hooks), allowed_actions = config.role or ROLE, speed = 10,
-			address_prefix = w.net .. ".", timing = timing }
-		w.policy.discover = [[(function(asg) return function(ask)
-			local list, message, code = asg(ask)
-			if list then list.lag = 0 end
-			return list, message, code
-		end end)(aws.asg())]]
-		test(w, group, await_launches(w, group, config.size))
-	end)
-end
-
-local function await_in_service(group, names)
-	for name in names:gmatch "%S+" do await_state(group, name, "InService") end
-end
 
 local function start_refresh(w, group, names)
 	await_in_service(group, names)
@@ -89,11 +40,6 @@ local function await_replacement(w, group, names, old, new)
 	names = table.concat(kept.others(names, old), " ") .. " " .. new
 	w:converge(names)
 	return names
-end
-
-local function await_heartbeats(group, id)
-	local before = instance(group, id).heartbeats
-	world.wait(function() return instance(group, id).heartbeats > before + 1 end, 20, "the hook is extended")
 end
 
 describe("an instance refresh that launches first", function()

@@ -1,13 +1,11 @@
 -- The tests of `diagnose` on real faults. In each case, an operator follows its first step.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
-local busted = require "busted"
 local fs = require "core.fs"
 local json = require "core.json"
 local kept = require "spec.integration.kept"
-local net = require "core.net"
-local network = require "tools.chaos.network"
 local pki = require "spec.integration.pki"
+local private_network = require "spec.integration.private_network"
 local proc = require "core.proc"
 local serve = require "core.serve"
 local systemd = require "spec.integration.systemd"
@@ -43,19 +41,6 @@ end
 
 local function follow(report)
 	world.succeed("sh", "-c", (assert(report.advice[1]:match "run `([^`]*)`")))
-end
-
--- Gives each node a network namespace. The test runner's namespace has only loopback.
-local function with_network(w)
-	local isolated = not tables.any(net.interfaces(), function(address)
-		return address ~= "::1" and not net.inside(address, "127.0.0.0/8")
-	end)
-	if proc.uid() ~= 0 or not isolated then busted.pending "needs the namespaces that tools/test makes for root" end
-	w.network = network.new(w.root, w.net, { private = true })
-	return closing(function()
-		w.network:close()
-		world.succeed("ip", "link", "delete", "br0")
-	end)
 end
 
 local function filter(w, name, rule)
@@ -111,7 +96,7 @@ describe("diagnose", function()
 	end)
 
 	world.it("tells packet loss, a firewall and a wrong MTU from a suspended etcd", function(w)
-		local _ <close> = with_network(w)
+		local _ <close> = private_network.attach(w)
 		kept.founded(w, "a b c")
 		filter(w, "c", "iifname eth0 tcp dport 2380 tcp flags syn limit rate over 20/second burst 5 packets drop")
 		assert.equal("ok", tables.find(diagnose(w, "a").checks, "subject", "c").result)

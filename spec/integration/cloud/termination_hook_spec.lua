@@ -1,0 +1,98 @@
+-- The termination hook of a voter that quorum needs, on real etcd in a simulated Auto Scaling group.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local hooked_group = require "spec.integration.hooked_group"
+local world = require "spec.integration.world"
+
+local it, HOOKS = hooked_group.it, { hooked_group.LEAVE }
+
+local TAGS = [[aws.tags { ["aws:autoscaling:groupName"] = "etcd" }]]
+local OVERDUE = "keeps delaying the termination of its instance"
+
+-- Shortens the ordinary hold to 8 s. The shell gets the binary as $0.
+local HASTY = { "sh", "-c", 'exec "$0" lua tools/chaos/scenarios/autoscaling/hasty.lua 75 "$@"' }
+
+local function supervise(w, name)
+	w:boot(name, { verb = "supervise", wrap = HASTY, etcd = { probe_timeout = "2" },
+		policy = { size = "3", keep = ("{ interval = 0.5, lease = 2, listen = '%s:2382' }"):format(w:address(name)) } })
+end
+
+-- Returns the three nodes of a new cluster.
+local function bootstrap(w, names)
+	for name in names:gmatch "%S+" do supervise(w, name) end
+	w:converge(names)
+	return names:match "(%S+) (%S+) (%S+)"
+end
+
+local function empty(group)
+	group:call("autoscaling", "UpdateAutoScalingGroup", { MinSize = 0, DesiredCapacity = 0 })
+end
+
+-- Waits until the hook has outlasted the ordinary hold, and is still being extended.
+local function await_overdue(w, group, id)
+	local function is_released() return not hooked_group.instance(group, id).open_hooks[1] end
+	hooked_group.await_state(group, id, "Terminating:Wait")
+	world.wait(function() return is_released() or w.machines[id].run:log():find(OVERDUE, 1, true) end, 30, id .. " is overdue")
+	world.invariant(assert.is_false, is_released(), "the hook of a needed voter was completed")
+	hooked_group.await_heartbeats(group, id)
+end
+
+-- Waits until a member has left the other two, which must have the write that one of them missed.
+local function await_departure(w, group, id, b, c)
+	assert.equal(0, w.machines[id].run:exit())
+	hooked_group.await_state(group, id, "Terminated")
+	w:converge(b .. " " .. c)
+	w:must_get(b, "key", "missed")
+end
+
+describe("the termination hook of a voter that quorum needs", function()
+	for _, provider in ipairs { "aws.asg()", TAGS } do
+		it(("is completed if the cluster is deleted with one voter down, with %s"):format(provider:match "[%a.]+"),
+			{ size = 3, hooks = HOOKS, provider = provider }, function(w, group, names)
+				local a, b, c = bootstrap(w, names)
+				w:kill(b)
+				w:must_put(a, "key", "missed")
+				empty(group)
+				for _, id in ipairs { a, c } do
+					hooked_group.await_state(group, id, "Terminated")
+					assert.not_matches(OVERDUE, w.machines[id].run:log(), 1, true)
+				end
+			end)
+	end
+
+	it("is held in an emptied group until a voter elsewhere is terminated too", { size = 1, hooks = HOOKS }, function(w, group, a)
+		local b, c = "i-0bbbbbbbbbbbbbbbb", "i-0cccccccccccccccc"
+		w.policy.discover = nil
+		w.policy.notice = function(node) return node.name == a and "aws.termination { hook = 'leave' }" or "false" end
+		w:list { a, b, c }
+		bootstrap(w, table.concat({ a, b, c }, " "))
+		w:kill(b)
+		w:must_put(a, "key", "missed")
+		empty(group)
+		await_overdue(w, group, a)
+		w:kill(c)
+		hooked_group.await_state(group, a, "Terminated")
+	end)
+
+	it("is held while another voter is cut off, and completed once the partition heals",
+		{ size = 3, hooks = HOOKS, partitions = true }, function(w, group, names)
+			local a, b, c = bootstrap(w, names)
+			w.network:cut { w:address(b) }
+			w:must_put(a, "key", "missed")
+			group:replace(a)
+			await_overdue(w, group, a)
+			w.network:heal()
+			await_departure(w, group, a, b, c)
+		end)
+
+	it("is held until the voter that was down returns with its data", { size = 3, hooks = HOOKS, provider = TAGS },
+		function(w, group, names)
+			local a, b, c = bootstrap(w, names)
+			w:kill(b)
+			w:must_put(a, "key", "missed")
+			group:replace(a)
+			await_overdue(w, group, a)
+			supervise(w, b)
+			await_departure(w, group, a, b, c)
+		end)
+end)
