@@ -1,12 +1,14 @@
 -- notices.lua - whether this machine is about to end, as its metadata say, and the lifecycle hooks of its Auto Scaling
 -- group, which hold the end back until they are completed.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
 local date = require "util.date"
 local groups = require "cloud.aws.groups"
 local json = require "core.json"
 local metadata = require "cloud.aws.metadata"
+local shell = require "util.shell"
 local tables = require "util.tables"
-local task = require "core.task"
+local task = require "util.task"
 
 local notices = {}
 
@@ -15,6 +17,8 @@ local notices = {}
 -- The lifecycle states before a termination hook opens. Draining from a load balancer can take an hour.
 local BEFORE_HOOK = tables.set [[Pending Pending:Wait Pending:Proceed InService Terminating Warmed:Pending
 	Warmed:Terminating]]
+local COMPLETE = "aws autoscaling complete-lifecycle-action --region %s --auto-scaling-group-name %s "
+	.. "--lifecycle-hook-name %s --instance-id %s --lifecycle-action-result CONTINUE"
 local GROUP_TIMEOUT = 5 -- seconds for which a read of the group may delay a heartbeat
 local POLL_GAP = 120 -- seconds without a look, after which the policy is taken to ignore these notices
 
@@ -92,30 +96,65 @@ local function answer_hooks(name, complete)
 	return true
 end
 
+-- Returns the command that completes the hooks that are being held.
+local function completion_command()
+	local commands = {}
+	for i, hook in ipairs(held and held.hooks or {}) do
+		commands[i] = COMPLETE:format(held.region, shell.word(held.group), shell.word(hook.name), held.id)
+	end
+	return commands[1] and table.concat(commands, "; ")
+end
+
 local has_read_group = false
 local terminated = {} ---@type table<string, true>  by instance ID; Auto Scaling soon stops listing these
 
--- (waits) Returns whether one of these voters may outlive this instance's group. The names in a static list do not
--- count, because AWS cannot be asked about them.
-local function has_survivor(voters, own, deadline)
-	local ids = {}
-	for name in pairs(voters) do ids[#ids + 1] = name:match "^i%-%x+$" end
-	if not ids[1] then return false end
-	local states = groups.states { ids = ids, region = own.region, deadline = deadline }
-	if not states then return true end
-	for _, state in ipairs(states) do
-		if state.lifecycle:find "^Terminat" then terminated[state.id] = true end
+-- AWS cannot be asked about the names in a static list.
+local function is_on_ec2(voter)
+	return voter.id:find "^i%-%x+$" ~= nil
+end
+
+-- (waits) Returns the states of these voters' instances by ID, or nil if this instance's region cannot be asked.
+local function read_states(voters, own, deadline)
+	local by_region, result = {}, {}
+	for _, voter in ipairs(tables.filter(voters, is_on_ec2)) do
+		local region = voter.region or own.region
+		by_region[region] = by_region[region] or {}
+		table.insert(by_region[region], voter.id)
 	end
-	return tables.any(ids, function(id)
-		local state = tables.find(states, "id", id)
-		if terminated[id] then return false end
-		if not state then return voters[id] end
-		return state.group ~= own.group or not (state.lifecycle:find "Standby" or state.lifecycle:find "^Warmed")
+	local regions = check.sorted(by_region)
+	local responses = task.map(regions, function(region)
+		return groups.states { ids = by_region[region], region = region, deadline = deadline } or false
+	end) or {}
+	for i, region in ipairs(regions) do
+		if not responses[i] and region == own.region then return nil end
+		for _, state in ipairs(responses[i] or {}) do
+			local is_in_own_group = region == own.region and state.group == own.group
+			result[state.id] = { lifecycle = state.lifecycle, is_in_own_group = is_in_own_group }
+			if state.lifecycle:find "^Terminat" then terminated[state.id] = true end
+		end
+	end
+	return result
+end
+
+-- (waits) Returns those of these voters that Auto Scaling is not terminating, or nil if it cannot be asked.
+local function remaining(voters)
+	if not (held and read_states(voters, held, task.now() + GROUP_TIMEOUT)) then return nil end
+	return tables.filter(voters, function(voter) return not terminated[voter.id] end)
+end
+
+-- (waits) Returns whether one of these voters may outlive this instance's group.
+local function has_survivor(voters, own, deadline)
+	local states = read_states(voters, own, deadline)
+	return not states or tables.any(voters, function(voter)
+		local state = states[voter.id]
+		if terminated[voter.id] or not is_on_ec2(voter) then return false end
+		if not state then return voter.exists end
+		return not (state.is_in_own_group and (state.lifecycle:find "Standby" or state.lifecycle:find "^Warmed"))
 	end)
 end
 
 -- (waits) Returns true if no other voter survives, and this instance's group wants no instances or the role has never
--- been allowed to read it. `voters` says of each instance ID whether it is known to exist.
+-- been allowed to read it.
 local function is_disbanded(voters)
 	if not held then return false end -- the next heartbeat finds the group
 	local own, deadline = held, task.now() + GROUP_TIMEOUT
@@ -144,7 +183,8 @@ local PATHS = {
 		local why = ends and "Auto Scaling is terminating this instance"
 			or "Auto Scaling is moving this instance to the warm pool"
 		return {
-			at = task.time(), why = why, returns = not ends, disbanded = is_disbanded,
+			at = task.time(), why = why, returns = not ends,
+			disbanded = is_disbanded, remaining = remaining, command = completion_command,
 			done = function() return answer_hooks(hook, true) end, busy = function() return answer_hooks(hook, false) end,
 		}
 	end },

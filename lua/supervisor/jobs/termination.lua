@@ -9,9 +9,8 @@ local clusters = require "facts.clusters"
 local disruption = require "operations.disruption"
 local guarded = require "util.guarded"
 local job = require "supervisor.job"
-local liveness = require "facts.liveness"
+local needed_voter = require "supervisor.needed_voter"
 local supervised = require "reconcile.supervised"
-local tables = require "util.tables"
 local task = require "util.task"
 local throttle = require "util.throttle"
 
@@ -19,9 +18,7 @@ local throttle = require "util.throttle"
 ---@field notice Notice?
 ---@field private source function?  the provider's own source of notices
 ---@field private leads boolean?  the local member is the leader
----@field private inventory Inventory?  the last that could be read
----@field private desired integer?  of the last inventory that showed this instance as leaving
----@field private voters Member[]?  the others that were staying when quorum last needed the local member
+---@field private voter NeededVoter?  from the first pass on
 ---@field private error string?  why the last check failed
 local termination = job.class()
 
@@ -143,64 +140,26 @@ function termination:update(notice)
 	notice.needed = notice.disbanded and same.needed
 end
 
--- Returns the other members among these. Those that are being terminated too cannot be relied on.
-local function staying(f, members)
-	return tables.filter(members, function(member)
-		local instance = clusters.instance(f.inventory, member.instance) or {}
-		return member.id ~= f.me.running.member_id and instance.state ~= "leaving"
-	end)
-end
-
--- A cluster of one gets no successor without keep.resize.
-local function quorum_needs_member(f)
-	if not (f.cluster and supervised.healthy(f)) then return false end
-	local voters = #clusters.voters(f.cluster)
-	if voters == 1 and f.desired == 1 and not f.resize then return false end
-	return #staying(f, clusters.working_voters(f)) < clusters.majority(voters)
-end
-
--- Returns, by instance ID, whether each member responds or AWS lists its instance. A static list may name a lost one.
-local function existing(members, probes, inventory)
-	local result = {}
-	for _, member in ipairs(members) do
-		local instances = inventory and liveness.instances_of(member, inventory) or {}
-		local alive = tables.filter(instances, function(instance) return instance.state ~= "dead" end)[1]
-		local is_listed = alive ~= nil and inventory.source:find "^aws" ~= nil
-		result[alive and alive.id or member.name] = is_listed or not clusters.silent(member, probes)
-	end
-	return result
-end
-
----(waits) The desired size tells whether the cluster is being deleted. Without one, the other voters' instances do. A
----stopped one counts, since it may be about to return, and then lacks the writes that only the leaving voters have.
----@private
-function termination:is_disbanded(notice, f)
-	if self.desired and self.desired > 0 then return false end
-	local voters = existing(not self.desired and self.voters or {}, f.probes, self.inventory)
-	return task.within(TIMEOUT, notice.disbanded, voters)
-end
-
 ---(waits) A member that quorum needs is held for longer, unless its cluster is being deleted. That is asked from the
 ---start, so that a brief denial later is not taken for a role without the permission.
 ---@private
 function termination:is_hold_over(notice, f)
-	local is_wanted, now = notice.disbanded and not self:is_disbanded(notice, f), task.now()
+	local is_wanted, now = notice.disbanded and not self.voter:is_disbanded(notice, f), task.now()
 	return now - math.max(notice.since or now, is_wanted and notice.needed or -math.huge) > termination.HOLD
 end
 
 ---Extends the lifecycle hook, or gives up.
 ---@private
 function termination:hold(notice, f)
-	if notice.disbanded and quorum_needs_member(f) then
-		notice.needed, self.voters = task.now(), staying(f, clusters.voters(f.cluster))
-	end
-	if (clusters.myself(f.inventory) or {}).state == "leaving" then self.desired = f.inventory.desired end
+	local is_needed = notice.disbanded and self.voter:is_needed(notice, f)
+	if is_needed then notice.needed = task.now() end
 	if not notice.finished and self:is_hold_over(notice, f) then return self:release() end
-	local is_overdue = notice.since and task.now() - notice.since > termination.HOLD
-	if self.once("overdue", notice.needed and not notice.finished and is_overdue or nil) then
-		log.warn("quorum depends on this member, so it keeps delaying the termination of its instance. Start or "
-			.. "replace the voters that are down. To delete the cluster, set the desired capacity of all its groups "
-			.. "to zero, and terminate its other instances")
+	local is_overdue = is_needed and not notice.finished and notice.since and task.now() - notice.since > termination.HOLD
+	local command = is_overdue and notice.command()
+	if command and self.once("overdue", command) then
+		log.warn(("this node cannot confirm that the cluster has quorum without it, so it keeps delaying the termination "
+			.. "of its instance. Start, reconnect or replace the other voters. To terminate it anyway, which can lose "
+			.. "quorum and its newest writes, run `%s`"):format(command))
 	end
 	local held, hold_error
 	if notice.busy and not notice.finished then held, hold_error = notice.busy() end
@@ -219,7 +178,8 @@ end
 -- If the check fails, the last notice stands. Leadership is handed over once per notice, or two nodes with distant
 -- notices would pass it back and forth.
 function termination:step(f)
-	self.inventory = f.inventory or self.inventory
+	self.voter = self.voter or needed_voter.new()
+	self.voter:observe(f)
 	local notice, message = self:query(f)
 	self.error = message
 	if self.once("query", message) then

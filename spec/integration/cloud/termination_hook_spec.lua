@@ -85,6 +85,21 @@ describe("the termination hook of a voter that quorum needs", function()
 			await_departure(w, group, a, b, c)
 		end)
 
+	it("is held while the cluster has lost quorum to a partition", { size = 3, hooks = HOOKS, partitions = true },
+		function(w, group, names)
+			local a, b, c = bootstrap(w, names)
+			w:kill(b)
+			w:must_put(a, "key", "missed")
+			w.machines[a].run:says "only 2 of 3 voters"
+			w.network:cut { w:address(a) }
+			group:replace(a)
+			await_overdue(w, group, a)
+			w.network:heal()
+			w:must_put(c, "later", "accepted")
+			supervise(w, b)
+			await_departure(w, group, a, b, c)
+		end)
+
 	it("is held until the voter that was down returns with its data", { size = 3, hooks = HOOKS, provider = TAGS },
 		function(w, group, names)
 			local a, b, c = bootstrap(w, names)

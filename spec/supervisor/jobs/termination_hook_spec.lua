@@ -35,12 +35,13 @@ local function notices_of(group)
 				local states = {}
 				for _, id in ipairs(options.ids) do
 					local lifecycle = id == "i-a" and group.lifecycle or group.others[id]
+					if options.region ~= (id == "i-c" and group.region_of_c or "eu-west-1") then lifecycle = nil end
 					local name = id == "i-c" and group.of_c or "etcd"
 					states[#states + 1] = lifecycle and { id = id, group = name, lifecycle = lifecycle } or nil
 				end
 				return states
 			end),
-			hooks = request("hooks", function() return { { name = "leave", transition = "TERMINATING" } } end),
+			hooks = request("hooks", function() return { { name = "let go", transition = "TERMINATING" } } end),
 			read = request("read", function() return { emptied = group.capacity == 0 } end),
 			answer_hook = request("answer_hook", function(options)
 				if group.lifecycle ~= "Terminating:Wait" then return true, "inactive" end
@@ -53,7 +54,8 @@ end
 
 -- Node a has been draining for longer than the ordinary hold. `desired` is the size in an instance list that shows it
 -- as leaving; without it, the list has no lifecycle states. The voters in `first` were up meanwhile.
--- Returns a function that runs a pass with the given voters up, and returns its log.
+-- Returns a function that runs a pass with the given voters up, and returns its log. Passes are a whole hold apart.
+-- `group.verdicts` has those of the voters that are not up.
 local function draining(group, desired, first)
 	local notices = notices_of(group)
 	local job = termination.new((supervisor.services { notice = function() return notices.look() end }))
@@ -62,13 +64,15 @@ local function draining(group, desired, first)
 		f.me.running, f.probes, f.desired, f.inventory.desired = { member_id = build.id "a" }, {}, 3, desired or 3
 		f.inventory.source, f.inventory.instances[3].state = group.source or "static", group.state or "live"
 		for _, instance in ipairs(f.inventory.instances) do
-			instance.region = "eu-west-1"
+			instance.region = instance.id == "i-c" and group.region_of_c or "eu-west-1"
 			if group.id_prefix and instance.id ~= "i-a" then instance.id = group.id_prefix .. instance.id end
 		end
 		f.inventory = is_listed and f.inventory or nil
 		f.cluster = #working > 1 and { id = build.CLUSTER, leader = build.id "b", members = members, alarms = {} } or nil
 		liveness.match(f.inventory, f.cluster)
-		for name in working:gmatch "." do f.probes[name] = build.etcd(name, "quorum", members) end
+		for name, verdict in pairs(group.verdicts) do f.probes["i-" .. name] = build.etcd(name, verdict, members) end
+		for name in working:gmatch "." do f.probes["i-" .. name] = build.etcd(name, f.cluster and "quorum" or "no-quorum", members) end
+		if job.notice and job.notice.needed then job.notice.needed = job.notice.needed - termination.HOLD - 1 end
 		return table.concat((scratch.logged(job.step, job, f)), "\n")
 	end
 	pass(first or "abc", true)
@@ -79,8 +83,8 @@ end
 
 local function new_group(case)
 	return { lifecycle = "Terminating", others = { ["i-b"] = case.b, ["i-c"] = case.c }, id_prefix = case.id_prefix,
-		of_c = case.of_c, source = case.source, state = case.state, capacity = case.capacity,
-		heartbeats = 0, failures = {} }
+		of_c = case.of_c, region_of_c = case.region_of_c, source = case.source, state = case.state, capacity = case.capacity,
+		heartbeats = 0, failures = {}, verdicts = case.verdicts or {} }
 end
 
 local function fail_at_random(group)
@@ -93,7 +97,7 @@ describe("the termination hook of a voter that quorum needs", function()
 		{ "in an emptied group, while other groups want instances", capacity = 0, desired = 2 },
 		{ "in an emptied group, while a voter of another group is in service", capacity = 0, b = "InService" },
 		{ "in an emptied group, while that voter is down", capacity = 0, b = "Terminating", c = "InService" },
-		{ "in an emptied group, while a voter of no group responds", capacity = 0 },
+		{ "in an emptied group, while a voter of no group responds", capacity = 0, must_respond = true },
 		{ "in an emptied group, while a voter of no group is silent", capacity = 0, b = "Terminating", source = "aws.tags" },
 		{ "in an emptied group, while that voter is stopped", capacity = 0, b = "Terminating", source = "aws.tags",
 			state = "unknown" },
@@ -112,11 +116,12 @@ describe("the termination hook of a voter that quorum needs", function()
 				end
 				group.failures = { states = "timeout", hooks = "timeout" }
 				pass("ab", true)
+				pass("ab", true)
 				group.lifecycle = "Terminating:Wait"
 				for _ = 1, PASSES do
 					fail_at_random(group)
 					local expected = group.heartbeats + (group.failures.answer_hook and 0 or 1)
-					pass("ab", math.random(3) > 1)
+					pass(not case.must_respond and math.random(2) == 1 and "a" or "ab", math.random(3) > 1)
 					assert.same({ "Terminating:Wait", expected }, { group.lifecycle, group.heartbeats }, "seed " .. seed)
 				end
 			end
@@ -126,6 +131,10 @@ describe("the termination hook of a voter that quorum needs", function()
 	for _, case in ipairs {
 		{ "is held if the role could read the group earlier", capacity = 3, read = "denied", id_prefix = "node-" },
 		{ "is completed if every group is emptied, whatever else exists", capacity = 0, desired = 0, source = "aws.asg" },
+		{ "is completed if a voter in another region is being terminated too", capacity = 0, b = "Terminating",
+			c = "Terminating:Wait", region_of_c = "us-east-1", source = "aws.tags" },
+		{ "is held beside a voter in Standby in another region's group of the same name", capacity = 0, b = "Terminating",
+			c = "Standby", region_of_c = "us-east-1", source = "aws.tags" },
 		{ "is completed beside a voter in Standby", capacity = 0, b = "Terminating", c = "Standby", source = "aws.tags" },
 		{ "is completed beside a voter in the warm pool", capacity = 0, b = "Terminating", c = "Warmed:Stopped" },
 		{ "is completed if EC2 lists the other voter as dead", capacity = 0, b = "Terminating", source = "aws.tags",
@@ -148,11 +157,12 @@ describe("the termination hook of a voter that quorum needs", function()
 		end)
 	end
 
-	it("is explained once when it outlasts the ordinary hold, and completed if the operator follows the advice", function()
+	it("is explained once when it outlasts the ordinary hold, and completed once a stopped voter is terminated", function()
 		local group = new_group { capacity = 0, b = "Terminating", source = "aws.tags", state = "unknown" }
 		local pass = draining(group, nil, "ab")
 		group.lifecycle = "Terminating:Wait"
-		assert.matches("warn: quorum depends on this member.*terminate its other instances", pass("ab", true))
+		assert.matches("run `aws autoscaling complete-lifecycle-action --region eu-west-1 --auto-scaling-group-name etcd "
+			.. "--lifecycle-hook-name 'let go' --instance-id i-a --lifecycle-action-result CONTINUE`", pass("ab", true), 1, true)
 		assert.same({ "", "Terminating:Wait" }, { pass("ab", true), group.lifecycle })
 		group.state = "dead"
 		pass("ab", true)
@@ -166,4 +176,29 @@ describe("the termination hook of a voter that quorum needs", function()
 		pass("a", false)
 		assert.equal("Terminating:Proceed", group.lifecycle)
 	end)
+end)
+
+describe("the termination hook of a voter that has lost quorum", function()
+	for _, case in ipairs {
+		{ "is completed if only this node seems to be cut off" },
+		{ "is completed if the cut began during its last pass with quorum", last = "ab" },
+		{ "is completed if the cluster is deleted", first = "ab", capacity = 0, b = "Terminating", c = "Terminating" },
+		{ "is held if another voter was already down", first = "ab" },
+		{ "is held if another voter responds without quorum", verdicts = { c = "no-quorum" } },
+		{ "is held if another voter refuses connections", verdicts = { c = "refused" } },
+		{ "is held if another voter's instance is dead", state = "dead" },
+		{ "is held if another voter's instance is being terminated", c = "Terminating:Wait" },
+		{ "is held if AWS cannot be asked about the others", failures = { states = "timeout" } },
+	} do
+		it(case[1], function()
+			local group = new_group { capacity = case.capacity or 3, source = "aws.tags", b = case.b, c = case.c }
+			local pass = draining(group, nil, case.first)
+			if case.last then pass(case.last, true) end
+			group.lifecycle, group.state, group.verdicts = "Terminating:Wait", case.state, case.verdicts or {}
+			group.failures = case.failures or {}
+			pass("a", true)
+			pass("a", true)
+			assert.equal(case[1]:find "^is held" and "Terminating:Wait" or "Terminating:Proceed", group.lifecycle)
+		end)
+	end
 end)

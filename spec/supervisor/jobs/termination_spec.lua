@@ -129,6 +129,7 @@ describe("a notice", function()
 		} do
 			done, job = 0, notice.new(services)
 			told.at, told.busy = os.time(), function() return true end
+			told.remaining, told.command = function(ids) return ids end, function() end
 			told.disbanded = not case.own_source and function() return case.disbanded end or nil
 			see()
 			job.notice.since, job.notice.handed = task.now() - 601, true

@@ -1,0 +1,118 @@
+-- Decides whether the cluster still needs a voter whose instance is in a termination hook.
+--
+-- Invariant: while the cluster is wanted, a voter is given up only if the voters that stay have quorum without it. A
+-- node that is cut off cannot see that, so it counts on those that worked until then and show no sign of trouble.
+-- Otherwise an impaired instance would delay its own replacement for hours.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local liveness = require "facts.liveness"
+local tables = require "util.tables"
+local task = require "util.task"
+
+---@class OtherVoter
+---@field id string  of its instance, or else its member's name
+---@field region string?
+---@field exists boolean?  it responds, or AWS lists its instance
+
+---@class NeededVoter
+---@field private inventory Inventory?  the last that could be read
+---@field private desired integer?  of the last inventory that showed this instance as leaving
+---@field private voters Member[]  as of the last pass in which the cluster had quorum
+---@field private absences table<Id, integer>  by member ID, how many such passes in a row it did not work in
+---@field private staying Member[]  the other voters that were staying when quorum last needed the local member
+local needed_voter = {}
+needed_voter.__index = needed_voter
+
+local TIMEOUT = 30 -- seconds
+local TOLERATED_ABSENCES = 1 -- a partition may begin between two probes of one pass
+
+---@return NeededVoter
+function needed_voter.new()
+	return setmetatable({ voters = {}, absences = {}, staying = {} }, needed_voter)
+end
+
+---Takes note of a pass. Call it with and without a notice, because quorum may be lost before the notice arrives.
+---@param f Facts
+function needed_voter:observe(f)
+	self.inventory = f.inventory or self.inventory
+	if (clusters.myself(f.inventory) or {}).state == "leaving" then self.desired = f.inventory.desired end
+	if not f.cluster then return end
+	local absences = {}
+	self.voters = clusters.voters(f.cluster)
+	for _, member in ipairs(self.voters) do
+		absences[member.id] = clusters.answered(member, f.probes, "quorum") and 0 or (self.absences[member.id] or 0) + 1
+	end
+	self.absences = absences
+end
+
+---Returns a member's instance in the last list, unless it is dead.
+---@private
+---@param member Member
+---@return Instance?
+function needed_voter:instance(member)
+	local instances = self.inventory and liveness.instances_of(member, self.inventory) or {}
+	return tables.filter(instances, function(instance) return instance.state ~= "dead" end)[1]
+end
+
+---A static list may name a lost instance, and its regions need not be AWS's.
+---@private
+---@param member Member
+---@param f Facts
+---@return OtherVoter
+function needed_voter:describe(member, f)
+	local instance = self:instance(member)
+	local on_aws = instance and self.inventory.source:find "^aws" and instance or nil
+	return {
+		id = instance and instance.id or member.name, region = on_aws and on_aws.region,
+		exists = on_aws ~= nil or not clusters.silent(member, f.probes),
+	}
+end
+
+---(waits) Counts those of these voters that probably have quorum among themselves, while this node sees none.
+---@private
+---@param members Member[]
+---@param notice Notice
+---@param f Facts
+---@return integer
+function needed_voter:count_presumed(members, notice, f)
+	local silent = {}
+	for _, member in ipairs(members) do
+		local instance = self.absences[member.id] <= TOLERATED_ABSENCES and self:instance(member)
+		local probe = instance and f.probes[instance.id]
+		if instance and (not probe or probe.verdict == "unknown") then table.insert(silent, self:describe(member, f)) end
+	end
+	return #(task.within(TIMEOUT, notice.remaining, silent) or {})
+end
+
+---(waits) Returns whether quorum may depend on the local member. A cluster of one gets no successor without
+---keep.resize.
+---@param notice Notice
+---@param f Facts
+---@return boolean
+function needed_voter:is_needed(notice, f)
+	local own = f.me.running and f.me.running.member_id
+	if not (own and tables.find(self.voters, "id", own)) then return false end
+	if #self.voters == 1 and f.desired == 1 and not f.resize then return false end
+	local staying = tables.filter(self.voters, function(member)
+		return member.id ~= own and (self:instance(member) or {}).state ~= "leaving"
+	end)
+	local working = f.cluster and #tables.filter(staying, function(member) return self.absences[member.id] == 0 end)
+		or self:count_presumed(staying, notice, f)
+	if working >= clusters.majority(#self.voters) then return false end
+	self.staying = staying
+	return true
+end
+
+---(waits) Returns whether the cluster is being deleted. The desired size tells, or else the other voters' instances. A
+---stopped one counts, since it may be about to return, and then lacks the writes that only the leaving voters have.
+---@param notice Notice
+---@param f Facts
+---@return boolean?
+function needed_voter:is_disbanded(notice, f)
+	if self.desired and self.desired > 0 then return false end
+	local others = {}
+	for i, member in ipairs(not self.desired and self.staying or {}) do others[i] = self:describe(member, f) end
+	return (task.within(TIMEOUT, notice.disbanded, others))
+end
+
+return needed_voter
