@@ -14,6 +14,11 @@ local task = require "util.task"
 ---@field region string?
 ---@field exists boolean?  it responds, or AWS lists its instance
 
+---@class NoticeGroup
+---@field is_disbanded fun(others: OtherVoter[]): boolean  (waits) whether the cluster is being deleted
+---@field remaining fun(others: OtherVoter[]): OtherVoter[]?  (waits) those whose instances stay in service
+---@field command fun(): string?  what an operator runs to end the hold
+
 ---@class NeededVoter
 ---@field private inventory Inventory?  the last that could be read
 ---@field private desired integer?  of the last inventory that showed this instance as leaving
@@ -71,25 +76,25 @@ end
 ---(waits) Counts those of these voters that probably have quorum among themselves, while this node sees none.
 ---@private
 ---@param members Member[]
----@param notice Notice
+---@param group NoticeGroup
 ---@param f Facts
 ---@return integer
-function needed_voter:count_presumed(members, notice, f)
+function needed_voter:count_presumed(members, group, f)
 	local silent = {}
 	for _, member in ipairs(members) do
 		local instance = self.absences[member.id] <= TOLERATED_ABSENCES and self:instance(member)
-		local probe = instance and f.probes[instance.id]
+		local probe = instance and (f.probes[instance.id] or clusters.probe_at(f, member.peer_urls[1]))
 		if instance and (not probe or probe.verdict == "unknown") then table.insert(silent, self:describe(member, f)) end
 	end
-	return #(task.within(TIMEOUT, notice.remaining, silent) or {})
+	return #(task.within(TIMEOUT, group.remaining, silent) or {})
 end
 
 ---(waits) Returns whether quorum may depend on the local member. A cluster of one gets no successor without
 ---keep.resize.
----@param notice Notice
+---@param group NoticeGroup
 ---@param f Facts
 ---@return boolean
-function needed_voter:is_needed(notice, f)
+function needed_voter:is_needed(group, f)
 	local own = f.me.running and f.me.running.member_id
 	if not (own and tables.find(self.voters, "id", own)) then return false end
 	if #self.voters == 1 and f.desired == 1 and not f.resize then return false end
@@ -97,7 +102,7 @@ function needed_voter:is_needed(notice, f)
 		return member.id ~= own and (self:instance(member) or {}).state ~= "leaving"
 	end)
 	local working = f.cluster and #tables.filter(staying, function(member) return self.absences[member.id] == 0 end)
-		or self:count_presumed(staying, notice, f)
+		or self:count_presumed(staying, group, f)
 	if working >= clusters.majority(#self.voters) then return false end
 	self.staying = staying
 	return true
@@ -105,14 +110,14 @@ end
 
 ---(waits) Returns whether the cluster is being deleted. The desired size tells, or else the other voters' instances. A
 ---stopped one counts, since it may be about to return, and then lacks the writes that only the leaving voters have.
----@param notice Notice
+---@param group NoticeGroup
 ---@param f Facts
 ---@return boolean?
-function needed_voter:is_disbanded(notice, f)
+function needed_voter:is_disbanded(group, f)
 	if self.desired and self.desired > 0 then return false end
 	local others = {}
 	for i, member in ipairs(not self.desired and self.staying or {}) do others[i] = self:describe(member, f) end
-	return (task.within(TIMEOUT, notice.disbanded, others))
+	return (task.within(TIMEOUT, group.is_disbanded, others))
 end
 
 return needed_voter

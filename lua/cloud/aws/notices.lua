@@ -88,6 +88,7 @@ local function answer_hooks(name, complete)
 		ok, why, code = groups.answer_hook {
 			group = own.group, hook = hook.name, id = own.id, region = own.region, complete = complete,
 		}
+		hook.is_extended = ok and why ~= "inactive"
 		if not ok then return nil, why, code end
 		early = early or complete and why == "inactive" and BEFORE_HOOK[own.lifecycle]
 	end
@@ -96,10 +97,10 @@ local function answer_hooks(name, complete)
 	return true
 end
 
--- Returns the command that completes the hooks that are being held.
+-- Returns the command that completes the hooks whose last heartbeat AWS accepted.
 local function completion_command()
 	local commands = {}
-	for i, hook in ipairs(held and held.hooks or {}) do
+	for i, hook in ipairs(tables.filter(held and held.hooks or {}, function(hook) return hook.is_extended end)) do
 		commands[i] = COMPLETE:format(held.region, shell.word(held.group), shell.word(hook.name), held.id)
 	end
 	return commands[1] and table.concat(commands, "; ")
@@ -113,7 +114,7 @@ local function is_on_ec2(voter)
 	return voter.id:find "^i%-%x+$" ~= nil
 end
 
--- (waits) Returns the states of these voters' instances by ID, or nil if this instance's region cannot be asked.
+-- (waits) Returns the states of these voters' instances by ID, or nil if a region cannot be asked.
 local function read_states(voters, own, deadline)
 	local by_region, result = {}, {}
 	for _, voter in ipairs(tables.filter(voters, is_on_ec2)) do
@@ -123,11 +124,11 @@ local function read_states(voters, own, deadline)
 	end
 	local regions = check.sorted(by_region)
 	local responses = task.map(regions, function(region)
-		return groups.states { ids = by_region[region], region = region, deadline = deadline } or false
-	end) or {}
+		return groups.states { ids = by_region[region], region = region, deadline = deadline }
+	end)
+	if not responses then return nil end
 	for i, region in ipairs(regions) do
-		if not responses[i] and region == own.region then return nil end
-		for _, state in ipairs(responses[i] or {}) do
+		for _, state in ipairs(responses[i]) do
 			local is_in_own_group = region == own.region and state.group == own.group
 			result[state.id] = { lifecycle = state.lifecycle, is_in_own_group = is_in_own_group }
 			if state.lifecycle:find "^Terminat" then terminated[state.id] = true end
@@ -136,10 +137,13 @@ local function read_states(voters, own, deadline)
 	return result
 end
 
--- (waits) Returns those of these voters that Auto Scaling is not terminating, or nil if it cannot be asked.
+-- (waits) Returns those of these voters that Auto Scaling is not terminating or parking, or nil if it cannot be asked.
 local function remaining(voters)
-	if not (held and read_states(voters, held, task.now() + GROUP_TIMEOUT)) then return nil end
-	return tables.filter(voters, function(voter) return not terminated[voter.id] end)
+	local states = held and read_states(voters, held, task.now() + GROUP_TIMEOUT)
+	return states and tables.filter(voters, function(voter)
+		local state = states[voter.id]
+		return not (terminated[voter.id] or state and state.lifecycle:find "^Warmed")
+	end)
 end
 
 -- (waits) Returns whether one of these voters may outlive this instance's group.
@@ -184,7 +188,7 @@ local PATHS = {
 			or "Auto Scaling is moving this instance to the warm pool"
 		return {
 			at = task.time(), why = why, returns = not ends,
-			disbanded = is_disbanded, remaining = remaining, command = completion_command,
+			group = { is_disbanded = is_disbanded, remaining = remaining, command = completion_command },
 			done = function() return answer_hooks(hook, true) end, busy = function() return answer_hooks(hook, false) end,
 		}
 	end },

@@ -98,7 +98,7 @@ function termination:release()
 		notice.finished = nil
 		return true
 	end
-	if not ok and notice.disbanded then notice.finished = nil end
+	if not ok and notice.group then notice.finished = nil end
 	if self.once("done", not ok and message or nil) then
 		log.warn("cannot acknowledge the termination notice, so the instance may be terminated late: " .. message)
 	end
@@ -137,34 +137,34 @@ function termination:update(notice)
 	local same = previous and previous.returns == notice.returns and previous or {} -- a parked instance may be terminated
 	notice.since = notice.at and notice.at - task.time() < AHEAD and (same.since or task.now()) or nil
 	notice.finished, notice.handed = same.finished, same.why == notice.why and same.handed or nil
-	notice.needed = notice.disbanded and same.needed
+	notice.needed = notice.group and same.needed
 end
 
 ---(waits) A member that quorum needs is held for longer, unless its cluster is being deleted. That is asked from the
 ---start, so that a brief denial later is not taken for a role without the permission.
 ---@private
 function termination:is_hold_over(notice, f)
-	local is_wanted, now = notice.disbanded and not self.voter:is_disbanded(notice, f), task.now()
+	local is_wanted, now = notice.group and not self.voter:is_disbanded(notice.group, f), task.now()
 	return now - math.max(notice.since or now, is_wanted and notice.needed or -math.huge) > termination.HOLD
 end
 
 ---Extends the lifecycle hook, or gives up.
 ---@private
 function termination:hold(notice, f)
-	local is_needed = notice.disbanded and self.voter:is_needed(notice, f)
+	local is_needed = notice.group and self.voter:is_needed(notice.group, f)
 	if is_needed then notice.needed = task.now() end
 	if not notice.finished and self:is_hold_over(notice, f) then return self:release() end
-	local is_overdue = is_needed and not notice.finished and notice.since and task.now() - notice.since > termination.HOLD
-	local command = is_overdue and notice.command()
-	if command and self.once("overdue", command) then
-		log.warn(("this node cannot confirm that the cluster has quorum without it, so it keeps delaying the termination "
-			.. "of its instance. Start, reconnect or replace the other voters. To terminate it anyway, which can lose "
-			.. "quorum and its newest writes, run `%s`"):format(command))
-	end
-	local held, hold_error
-	if notice.busy and not notice.finished then held, hold_error = notice.busy() end
+	if notice.finished or not notice.busy then return end
+	local held, hold_error = notice.busy()
 	if self.once("hold", not held and hold_error or nil) then
 		log.warn("cannot delay the termination of this instance: " .. hold_error)
+	end
+	local is_overdue = is_needed and notice.since and task.now() - notice.since > termination.HOLD
+	local command = is_overdue and notice.group.command()
+	if command and self.once("overdue", command) then
+		log.warn(("this node cannot confirm that the cluster has quorum without it, so it keeps delaying the "
+			.. "termination of its instance. Start, reconnect or replace the other voters. To terminate it anyway, "
+			.. "which can lose quorum and its newest writes, run `%s`"):format(command))
 	end
 end
 

@@ -18,7 +18,8 @@ local REQUESTS, CODES = { "states", "hooks", "read", "answer_hook" }, { "timeout
 local function notices_of(group)
 	local function request(name, respond)
 		return function(options)
-			if group.failures[name] then return nil, "the request failed", group.failures[name] end
+			local code = group.failures[name] or group.failures[options.region]
+			if code then return nil, "the request failed", code end
 			return respond(options)
 		end
 	end
@@ -70,7 +71,10 @@ local function draining(group, desired, first)
 		f.inventory = is_listed and f.inventory or nil
 		f.cluster = #working > 1 and { id = build.CLUSTER, leader = build.id "b", members = members, alarms = {} } or nil
 		liveness.match(f.inventory, f.cluster)
-		for name, verdict in pairs(group.verdicts) do f.probes["i-" .. name] = build.etcd(name, verdict, members) end
+		for name, verdict in pairs(group.verdicts) do
+			local probe = build.etcd(name, verdict, members)
+			f.probes[is_listed and "i-" .. name or probe.peer_url] = probe
+		end
 		for name in working:gmatch "." do f.probes["i-" .. name] = build.etcd(name, f.cluster and "quorum" or "no-quorum", members) end
 		if job.notice and job.notice.needed then job.notice.needed = job.notice.needed - termination.HOLD - 1 end
 		return table.concat((scratch.logged(job.step, job, f)), "\n")
@@ -160,7 +164,10 @@ describe("the termination hook of a voter that quorum needs", function()
 	it("is explained once when it outlasts the ordinary hold, and completed once a stopped voter is terminated", function()
 		local group = new_group { capacity = 0, b = "Terminating", source = "aws.tags", state = "unknown" }
 		local pass = draining(group, nil, "ab")
-		group.lifecycle = "Terminating:Wait"
+		assert.equal("", pass("ab", true)) -- the instance is still draining
+		group.lifecycle, group.failures.answer_hook = "Terminating:Wait", "denied"
+		assert.not_matches("keeps delaying", pass("ab", true))
+		group.failures.answer_hook = nil
 		assert.matches("run `aws autoscaling complete-lifecycle-action --region eu-west-1 --auto-scaling-group-name etcd "
 			.. "--lifecycle-hook-name 'let go' --instance-id i-a --lifecycle-action-result CONTINUE`", pass("ab", true), 1, true)
 		assert.same({ "", "Terminating:Wait" }, { pass("ab", true), group.lifecycle })
@@ -188,16 +195,20 @@ describe("the termination hook of a voter that has lost quorum", function()
 		{ "is held if another voter refuses connections", verdicts = { c = "refused" } },
 		{ "is held if another voter's instance is dead", state = "dead" },
 		{ "is held if another voter's instance is being terminated", c = "Terminating:Wait" },
+		{ "is held if another voter's instance is going to the warm pool", c = "Warmed:Pending:Wait" },
+		{ "is held if another voter refuses connections while discovery fails", verdicts = { c = "refused" }, is_unlisted = true },
+		{ "is held if another voter's region cannot be asked", region_of_c = "us-east-1", failures = { ["us-east-1"] = "timeout" } },
 		{ "is held if AWS cannot be asked about the others", failures = { states = "timeout" } },
 	} do
 		it(case[1], function()
-			local group = new_group { capacity = case.capacity or 3, source = "aws.tags", b = case.b, c = case.c }
+			local group = new_group { capacity = case.capacity or 3, source = "aws.tags", b = case.b, c = case.c,
+				region_of_c = case.region_of_c }
 			local pass = draining(group, nil, case.first)
 			if case.last then pass(case.last, true) end
 			group.lifecycle, group.state, group.verdicts = "Terminating:Wait", case.state, case.verdicts or {}
 			group.failures = case.failures or {}
-			pass("a", true)
-			pass("a", true)
+			pass("a", not case.is_unlisted)
+			pass("a", not case.is_unlisted)
 			assert.equal(case[1]:find "^is held" and "Terminating:Wait" or "Terminating:Proceed", group.lifecycle)
 		end)
 	end

@@ -129,8 +129,8 @@ describe("a notice", function()
 		} do
 			done, job = 0, notice.new(services)
 			told.at, told.busy = os.time(), function() return true end
-			told.remaining, told.command = function(ids) return ids end, function() end
-			told.disbanded = not case.own_source and function() return case.disbanded end or nil
+			told.group = not case.own_source and { is_disbanded = function() return case.disbanded end,
+				remaining = function(others) return others end, command = function() end } or nil
 			see()
 			job.notice.since, job.notice.handed = task.now() - 601, true
 			local f = facts("b", case[1])
