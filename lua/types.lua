@@ -409,7 +409,7 @@
 ---@field returns boolean?     the machine is only put away, and comes back when it is needed
 ---@field since number?        clock since when the end is near, and the member is to leave
 ---@field finished boolean?    `done` was called, and need not be called again
----@field group NoticeGroup?  only from Auto Scaling, whose hook can be held for as long as quorum needs the member
+---@field quorum_hold NoticeGroup?  only from Auto Scaling, whose hook can be held while quorum needs the member
 ---@field needed number?       clock when quorum last depended on the member
 ---@field handed boolean?      the leadership was moved for it
 

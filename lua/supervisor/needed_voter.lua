@@ -16,7 +16,7 @@ local task = require "util.task"
 
 ---@class NoticeGroup
 ---@field is_disbanded fun(others: OtherVoter[]): boolean  (waits) whether the cluster is being deleted
----@field remaining fun(others: OtherVoter[]): OtherVoter[]?  (waits) those whose instances stay in service
+---@field remaining fun(others: OtherVoter[]): OtherVoter[]  (waits) those whose instances stay in service
 ---@field command fun(): string?  what an operator runs to end the hold
 
 ---@class NeededVoter
@@ -80,13 +80,15 @@ end
 ---@param f Facts
 ---@return integer
 function needed_voter:count_presumed(members, group, f)
-	local silent = {}
+	local unreachable = {}
 	for _, member in ipairs(members) do
 		local instance = self.absences[member.id] <= TOLERATED_ABSENCES and self:instance(member)
 		local probe = instance and (f.probes[instance.id] or clusters.probe_at(f, member.peer_urls[1]))
-		if instance and (not probe or probe.verdict == "unknown") then table.insert(silent, self:describe(member, f)) end
+		if instance and (not probe or probe.verdict == "unknown") then
+			table.insert(unreachable, self:describe(member, f))
+		end
 	end
-	return #(task.within(TIMEOUT, group.remaining, silent) or {})
+	return #(task.within(TIMEOUT, group.remaining, unreachable) or {})
 end
 
 ---(waits) Returns whether quorum may depend on the local member. A cluster of one gets no successor without

@@ -132,7 +132,7 @@ served.describe("notices of aws", function(s)
 			answer("DescribeLifecycleHooks", "<LifecycleHooks><member><LifecycleHookName>leave</LifecycleHookName><LifecycleTransition>"
 				.. "autoscaling:EC2_INSTANCE_TERMINATING</LifecycleTransition></member></LifecycleHooks>"))
 		local aws = notices()
-		assert.is_false(aws.look().group.is_disbanded {})
+		assert.is_false(aws.look().quorum_hold.is_disbanded {})
 		assert.is_true(aws.look().busy())
 		say()
 		assert.is_true(aws.look().busy())
@@ -149,7 +149,7 @@ served.describe("notices of aws", function(s)
 			{ refusal(403, "AccessDenied"), false }, { answer("DescribeAutoScalingGroups", "<AutoScalingGroups/>"), true },
 			{ refusal(400, "ValidationError"), false } } do
 			say(case[1])
-			assert.equal(case[2], aws.look().group.is_disbanded {})
+			assert.equal(case[2], aws.look().quorum_hold.is_disbanded {})
 		end
 		assert.is_nil(aws.look().done())
 	end)

@@ -114,7 +114,7 @@ local function is_on_ec2(voter)
 	return voter.id:find "^i%-%x+$" ~= nil
 end
 
--- (waits) Returns the states of these voters' instances by ID, or nil if a region cannot be asked.
+-- (waits) Returns the states of these voters' instances by ID. They are unknown if their region cannot be asked.
 local function read_states(voters, own, deadline)
 	local by_region, result = {}, {}
 	for _, voter in ipairs(tables.filter(voters, is_on_ec2)) do
@@ -124,11 +124,11 @@ local function read_states(voters, own, deadline)
 	end
 	local regions = check.sorted(by_region)
 	local responses = task.map(regions, function(region)
-		return groups.states { ids = by_region[region], region = region, deadline = deadline }
-	end)
-	if not responses then return nil end
+		return groups.states { ids = by_region[region], region = region, deadline = deadline } or false
+	end) or {}
 	for i, region in ipairs(regions) do
-		for _, state in ipairs(responses[i]) do
+		for _, id in ipairs(responses[i] and {} or by_region[region]) do result[id] = { is_unknown = true } end
+		for _, state in ipairs(responses[i] or {}) do
 			local is_in_own_group = region == own.region and state.group == own.group
 			result[state.id] = { lifecycle = state.lifecycle, is_in_own_group = is_in_own_group }
 			if state.lifecycle:find "^Terminat" then terminated[state.id] = true end
@@ -137,19 +137,20 @@ local function read_states(voters, own, deadline)
 	return result
 end
 
--- (waits) Returns those of these voters that Auto Scaling is not terminating or parking, or nil if it cannot be asked.
+-- (waits) Returns those of these voters that Auto Scaling is known not to be terminating or parking.
 local function remaining(voters)
-	local states = held and read_states(voters, held, task.now() + GROUP_TIMEOUT)
-	return states and tables.filter(voters, function(voter)
+	if not held then return {} end
+	local states = read_states(voters, held, task.now() + GROUP_TIMEOUT)
+	return tables.filter(voters, function(voter)
 		local state = states[voter.id]
-		return not (terminated[voter.id] or state and state.lifecycle:find "^Warmed")
+		return not (terminated[voter.id] or state and (state.is_unknown or state.lifecycle:find "^Warmed"))
 	end)
 end
 
 -- (waits) Returns whether one of these voters may outlive this instance's group.
 local function has_survivor(voters, own, deadline)
 	local states = read_states(voters, own, deadline)
-	return not states or tables.any(voters, function(voter)
+	return tables.any(voters, function(voter)
 		local state = states[voter.id]
 		if terminated[voter.id] or not is_on_ec2(voter) then return false end
 		if not state then return voter.exists end
@@ -188,7 +189,7 @@ local PATHS = {
 			or "Auto Scaling is moving this instance to the warm pool"
 		return {
 			at = task.time(), why = why, returns = not ends,
-			group = { is_disbanded = is_disbanded, remaining = remaining, command = completion_command },
+			quorum_hold = { is_disbanded = is_disbanded, remaining = remaining, command = completion_command },
 			done = function() return answer_hooks(hook, true) end, busy = function() return answer_hooks(hook, false) end,
 		}
 	end },

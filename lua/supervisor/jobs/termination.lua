@@ -98,7 +98,7 @@ function termination:release()
 		notice.finished = nil
 		return true
 	end
-	if not ok and notice.group then notice.finished = nil end
+	if not ok and notice.quorum_hold then notice.finished = nil end
 	if self.once("done", not ok and message or nil) then
 		log.warn("cannot acknowledge the termination notice, so the instance may be terminated late: " .. message)
 	end
@@ -137,21 +137,21 @@ function termination:update(notice)
 	local same = previous and previous.returns == notice.returns and previous or {} -- a parked instance may be terminated
 	notice.since = notice.at and notice.at - task.time() < AHEAD and (same.since or task.now()) or nil
 	notice.finished, notice.handed = same.finished, same.why == notice.why and same.handed or nil
-	notice.needed = notice.group and same.needed
+	notice.needed = notice.quorum_hold and same.needed
 end
 
 ---(waits) A member that quorum needs is held for longer, unless its cluster is being deleted. That is asked from the
 ---start, so that a brief denial later is not taken for a role without the permission.
 ---@private
 function termination:is_hold_over(notice, f)
-	local is_wanted, now = notice.group and not self.voter:is_disbanded(notice.group, f), task.now()
+	local is_wanted, now = notice.quorum_hold and not self.voter:is_disbanded(notice.quorum_hold, f), task.now()
 	return now - math.max(notice.since or now, is_wanted and notice.needed or -math.huge) > termination.HOLD
 end
 
 ---Extends the lifecycle hook, or gives up.
 ---@private
 function termination:hold(notice, f)
-	local is_needed = notice.group and self.voter:is_needed(notice.group, f)
+	local is_needed = notice.quorum_hold and self.voter:is_needed(notice.quorum_hold, f)
 	if is_needed then notice.needed = task.now() end
 	if not notice.finished and self:is_hold_over(notice, f) then return self:release() end
 	if notice.finished or not notice.busy then return end
@@ -160,7 +160,7 @@ function termination:hold(notice, f)
 		log.warn("cannot delay the termination of this instance: " .. hold_error)
 	end
 	local is_overdue = is_needed and notice.since and task.now() - notice.since > termination.HOLD
-	local command = is_overdue and notice.group.command()
+	local command = held and is_overdue and notice.quorum_hold.command()
 	if command and self.once("overdue", command) then
 		log.warn(("this node cannot confirm that the cluster has quorum without it, so it keeps delaying the "
 			.. "termination of its instance. Start, reconnect or replace the other voters. To terminate it anyway, "

@@ -183,6 +183,14 @@ describe("the termination hook of a voter that quorum needs", function()
 		pass("a", false)
 		assert.equal("Terminating:Proceed", group.lifecycle)
 	end)
+
+	it("is completed if a voter was seen terminating before its region stopped responding", function()
+		local group = new_group { capacity = 0, b = "Terminating", c = "Terminating", region_of_c = "us-east-1", source = "aws.tags" }
+		local pass = draining(group, nil, "ab")
+		group.lifecycle, group.failures = "Terminating:Wait", { ["us-east-1"] = "timeout" }
+		pass("ab", true)
+		assert.equal("Terminating:Proceed", group.lifecycle)
+	end)
 end)
 
 describe("the termination hook of a voter that has lost quorum", function()
