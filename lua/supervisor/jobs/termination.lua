@@ -153,13 +153,13 @@ end
 function termination:hold(notice, f)
 	local is_needed = notice.quorum_hold and self.voter:is_needed(notice.quorum_hold, f)
 	if is_needed then notice.needed = task.now() end
+	local is_overdue = is_needed and notice.since and task.now() - notice.since > termination.HOLD
 	if not notice.finished and self:is_hold_over(notice, f) then return self:release() end
 	if notice.finished or not notice.busy then return end
 	local held, hold_error = notice.busy()
 	if self.once("hold", not held and hold_error or nil) then
 		log.warn("cannot delay the termination of this instance: " .. hold_error)
 	end
-	local is_overdue = is_needed and notice.since and task.now() - notice.since > termination.HOLD
 	local command = held and is_overdue and notice.quorum_hold.command()
 	if command and self.once("overdue", command) then
 		log.warn(("this node cannot confirm that the cluster has quorum without it, so it keeps delaying the "

@@ -146,6 +146,17 @@ describe("a notice", function()
 		end
 	end)
 
+	it("does not warn of a long hold during a deletion, if the ordinary one ends while a heartbeat is sent", function()
+		told.at, told.busy = os.time(), function()
+			job.notice.since = task.now() - 601
+			return true
+		end
+		told.quorum_hold = { is_disbanded = function() return true end, command = function() return "aws" end }
+		local lines = scratch.logged(job.step, job, facts("b", "ab"))
+		assert.is_number(job.notice.needed)
+		assert.not_matches("keeps delaying", table.concat(lines))
+	end)
+
 	it("keeps extending a lifecycle hook while the notice cannot be read", function()
 		local heartbeats = 0
 		told.at, told.busy = os.time(), function()
