@@ -2,7 +2,8 @@
 --
 -- Invariant: while the cluster is wanted, a voter is given up only if the voters that stay have quorum without it. A
 -- node that is cut off cannot see that, so it counts on those that worked until then and show no sign of trouble.
--- Otherwise an impaired instance would delay its own replacement for hours.
+-- Otherwise it would delay its own replacement for hours. For the same reason, an impaired instance without quorum is
+-- never needed.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local liveness = require "facts.liveness"
@@ -16,6 +17,7 @@ local task = require "util.task"
 
 ---@class NoticeGroup
 ---@field is_disbanded fun(others: OtherVoter[]): boolean  (waits) whether the cluster is being deleted
+---@field is_impaired fun(): boolean  (waits) whether the provider has found this instance faulty
 ---@field remaining fun(others: OtherVoter[]): OtherVoter[]  (waits) those whose instances stay in service
 ---@field command fun(): string?  what an operator runs to end the hold
 
@@ -106,6 +108,7 @@ function needed_voter:is_needed(group, f)
 	local working = f.cluster and #tables.filter(staying, function(member) return self.absences[member.id] == 0 end)
 		or self:count_presumed(staying, group, f)
 	if working >= clusters.majority(#self.voters) then return false end
+	if not f.cluster and task.within(TIMEOUT, group.is_impaired) then return false end
 	self.staying = staying
 	return true
 end

@@ -1,6 +1,7 @@
 -- notices.lua - whether this machine is about to end, as its metadata say, and the lifecycle hooks of its Auto Scaling
 -- group, which hold the end back until they are completed.
 -- SPDX-License-Identifier: MIT
+local activity = require "cloud.aws.activity"
 local check = require "util.check"
 local date = require "util.date"
 local groups = require "cloud.aws.groups"
@@ -147,6 +148,15 @@ local function remaining(voters)
 	end)
 end
 
+-- (waits) Returns whether this instance fails a status check of EC2. The group's own health status is no evidence,
+-- because a load balancer's check fails on every node that has no quorum.
+local function is_impaired()
+	if not held then return false end
+	local id = held.id
+	local impaired = activity.impaired { ids = { id }, region = held.region, deadline = task.now() + GROUP_TIMEOUT }
+	return impaired ~= nil and impaired[id] == true
+end
+
 -- (waits) Returns whether one of these voters may outlive this instance's group.
 local function has_survivor(voters, own, deadline)
 	local states = read_states(voters, own, deadline)
@@ -189,7 +199,9 @@ local PATHS = {
 			or "Auto Scaling is moving this instance to the warm pool"
 		return {
 			at = task.time(), why = why, returns = not ends,
-			quorum_hold = { is_disbanded = is_disbanded, remaining = remaining, command = completion_command },
+			quorum_hold = {
+				is_disbanded = is_disbanded, is_impaired = is_impaired, remaining = remaining, command = completion_command,
+			},
 			done = function() return answer_hooks(hook, true) end, busy = function() return answer_hooks(hook, false) end,
 		}
 	end },

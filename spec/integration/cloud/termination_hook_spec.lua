@@ -12,9 +12,9 @@ local OVERDUE = "keeps delaying the termination of its instance"
 -- Shortens the ordinary hold to 8 s. The shell gets the binary as $0.
 local HASTY = { "sh", "-c", 'exec "$0" lua tools/chaos/scenarios/autoscaling/hasty.lua 75 "$@"' }
 
-local function supervise(w, name)
+local function supervise(w, name, size)
 	w:boot(name, { verb = "supervise", wrap = HASTY, etcd = { probe_timeout = "2" },
-		policy = { size = "3", keep = ("{ interval = 0.5, lease = 2, listen = '%s:2382' }"):format(w:address(name)) } })
+		policy = { size = tostring(size or 3), keep = ("{ interval = 0.5, lease = 2, listen = '%s:2382' }"):format(w:address(name)) } })
 end
 
 -- Returns the three nodes of a new cluster.
@@ -109,5 +109,26 @@ describe("the termination hook of a voter that quorum needs", function()
 			await_overdue(w, group, a)
 			supervise(w, b)
 			await_departure(w, group, a, b, c)
+		end)
+end)
+
+describe("the termination hook of an impaired instance that is cut off", function()
+	it("is completed although two voters have left since it last saw quorum",
+		{ size = 5, hooks = HOOKS, partitions = true, role = { "ec2:DescribeInstanceStatus", table.unpack(hooked_group.ROLE) } },
+		function(w, group, names)
+			for name in names:gmatch "%S+" do supervise(w, name, 5) end
+			w:converge(names)
+			local a, b, c, d = names:match "(%S+) (%S+) (%S+) (%S+)"
+			w.machines[a].run:says "which has quorum"
+			w.network:cut { w:address(a) }
+			for _, id in ipairs { b, c } do
+				group:replace(id)
+				assert.equal(0, w.machines[id].run:exit())
+			end
+			group:replace(a)
+			await_overdue(w, group, a)
+			group:control("fault", { kind = "impair", id = a })
+			hooked_group.await_state(group, a, "Terminated")
+			w:must_put(d, "key", "accepted")
 		end)
 end)

@@ -31,6 +31,7 @@ local function notices_of(group)
 				return nil, "not found", "missing"
 			end,
 		},
+		["cloud.aws.activity"] = { impaired = request("impaired", function() return { ["i-a"] = group.is_impaired } end) },
 		["cloud.aws.groups"] = {
 			states = request("states", function(options)
 				local states = {}
@@ -176,6 +177,14 @@ describe("the termination hook of a voter that quorum needs", function()
 		assert.equal("Terminating:Proceed", group.lifecycle)
 	end)
 
+	it("is held although EC2 reports it as impaired, since it still works", function()
+		local group = new_group { capacity = 3 }
+		local pass = draining(group, 3, "ab")
+		group.lifecycle, group.is_impaired = "Terminating:Wait", true
+		pass("ab", true)
+		assert.equal("Terminating:Wait", group.lifecycle)
+	end)
+
 	it("is completed once voters that were seen terminating have gone, although discovery fails", function()
 		local group = new_group { capacity = 0, b = "Terminating", c = "Terminating", source = "aws.tags" }
 		local pass = draining(group, nil, "ab")
@@ -198,6 +207,8 @@ describe("the termination hook of a voter that has lost quorum", function()
 		{ "is completed if only this node seems to be cut off" },
 		{ "is completed if the cut began during its last pass with quorum", last = "ab" },
 		{ "is completed if the cluster is deleted", first = "ab", capacity = 0, b = "Terminating", c = "Terminating" },
+		{ "is completed if EC2 reports it as impaired, although a voter has gone since", state = "dead", is_impaired = true },
+		{ "is held if that report cannot be read", state = "dead", is_impaired = true, failures = { impaired = "denied" } },
 		{ "is held if another voter was already down", first = "ab" },
 		{ "is held if another voter responds without quorum", verdicts = { c = "no-quorum" } },
 		{ "is held if another voter refuses connections", verdicts = { c = "refused" } },
@@ -214,7 +225,7 @@ describe("the termination hook of a voter that has lost quorum", function()
 			local pass = draining(group, nil, case.first)
 			if case.last then pass(case.last, true) end
 			group.lifecycle, group.state, group.verdicts = "Terminating:Wait", case.state, case.verdicts or {}
-			group.failures = case.failures or {}
+			group.failures, group.is_impaired = case.failures or {}, case.is_impaired
 			pass("a", not case.is_unlisted)
 			pass("a", not case.is_unlisted)
 			assert.equal(case[1]:find "^is held" and "Terminating:Wait" or "Terminating:Proceed", group.lifecycle)

@@ -130,7 +130,7 @@ describe("a notice", function()
 			done, job = 0, notice.new(services)
 			told.at, told.busy = os.time(), function() return true end
 			told.quorum_hold = not case.own_source and { is_disbanded = function() return case.disbanded end,
-				remaining = function(others) return others end, command = function() end } or nil
+				remaining = function(others) return others end, is_impaired = function() end, command = function() end } or nil
 			see()
 			job.notice.since, job.notice.handed = task.now() - 601, true
 			local f = facts("b", case[1])
