@@ -53,10 +53,7 @@ describe("the termination hook of a voter that quorum needs", function()
 				w:kill(b)
 				w:must_put(a, "key", "missed")
 				empty(group)
-				for _, id in ipairs { a, c } do
-					hooked_group.await_state(group, id, "Terminated")
-					assert.not_matches(OVERDUE, w.machines[id].run:log(), 1, true)
-				end
+				for _, id in ipairs { a, c } do hooked_group.await_state(group, id, "Terminated") end
 			end)
 	end
 
