@@ -2,8 +2,8 @@
 --
 -- Invariant: while the cluster is wanted, a voter is given up only if the voters that stay have quorum without it. A
 -- node that is cut off cannot see that, so it counts on those that worked until then and show no sign of trouble.
--- Otherwise it would delay its own replacement for hours. For the same reason, an impaired instance without quorum is
--- never needed.
+-- Otherwise it would delay its own replacement for hours. For the same reason, it gives up if its instance is
+-- impaired too.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local liveness = require "facts.liveness"
@@ -75,6 +75,17 @@ function needed_voter:describe(member, f)
 	}
 end
 
+---A refused connection is a response too, because it shows that the network works.
+---@private
+---@param member Member
+---@param f Facts
+---@return boolean
+function needed_voter:is_reachable(member, f)
+	local instance = self:instance(member)
+	local probe = instance and f.probes[instance.id] or clusters.probe_at(f, member.peer_urls[1])
+	return probe ~= nil and probe.verdict ~= "unknown"
+end
+
 ---(waits) Counts those of these voters that probably have quorum among themselves, while this node sees none.
 ---@private
 ---@param members Member[]
@@ -84,9 +95,8 @@ end
 function needed_voter:count_presumed(members, group, f)
 	local unreachable = {}
 	for _, member in ipairs(members) do
-		local instance = self.absences[member.id] <= TOLERATED_ABSENCES and self:instance(member)
-		local probe = instance and (f.probes[instance.id] or clusters.probe_at(f, member.peer_urls[1]))
-		if instance and (not probe or probe.verdict == "unknown") then
+		local was_working = self.absences[member.id] <= TOLERATED_ABSENCES
+		if was_working and self:instance(member) and not self:is_reachable(member, f) then
 			table.insert(unreachable, self:describe(member, f))
 		end
 	end
@@ -108,7 +118,11 @@ function needed_voter:is_needed(group, f)
 	local working = f.cluster and #tables.filter(staying, function(member) return self.absences[member.id] == 0 end)
 		or self:count_presumed(staying, group, f)
 	if working >= clusters.majority(#self.voters) then return false end
-	if not f.cluster and task.within(TIMEOUT, group.is_impaired) then return false end
+	local reached = tables.filter(self.voters, function(member)
+		return member.id == own or self:is_reachable(member, f)
+	end)
+	local is_cut_off = not f.cluster and #reached < clusters.majority(#self.voters)
+	if is_cut_off and task.within(TIMEOUT, group.is_impaired) then return false end
 	self.staying = staying
 	return true
 end

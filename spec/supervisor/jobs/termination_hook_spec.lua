@@ -208,6 +208,8 @@ describe("the termination hook of a voter that has lost quorum", function()
 		{ "is completed if the cut began during its last pass with quorum", last = "ab" },
 		{ "is completed if the cluster is deleted", first = "ab", capacity = 0, b = "Terminating", c = "Terminating" },
 		{ "is completed if EC2 reports it as impaired, although a voter has gone since", state = "dead", is_impaired = true },
+		{ "is held despite that report if another voter responds", first = "ab", verdicts = { b = "no-quorum" }, is_impaired = true },
+		{ "is held despite that report if the others refuse connections", verdicts = { b = "refused", c = "refused" }, is_impaired = true },
 		{ "is held if that report cannot be read", state = "dead", is_impaired = true, failures = { impaired = "denied" } },
 		{ "is held if another voter was already down", first = "ab" },
 		{ "is held if another voter responds without quorum", verdicts = { c = "no-quorum" } },
