@@ -9,17 +9,19 @@ local it, HOOKS = hooked_group.it, { hooked_group.LEAVE }
 local TAGS = [[aws.tags { ["aws:autoscaling:groupName"] = "etcd" }]]
 local OVERDUE = "keeps delaying the termination of its instance"
 
--- Shortens the ordinary hold to 8 s. The shell gets the binary as $0.
-local HASTY = { "sh", "-c", 'exec "$0" lua tools/chaos/scenarios/autoscaling/hasty.lua 75 "$@"' }
+-- Divides the ordinary hold of 600 s by a number. The shell gets the binary as $0.
+local HASTY = 'exec "$0" lua tools/chaos/scenarios/autoscaling/hasty.lua %d "$@"'
 
-local function supervise(w, name, size)
-	w:boot(name, { verb = "supervise", wrap = HASTY, etcd = { probe_timeout = "2" },
-		policy = { size = tostring(size or 3), keep = ("{ interval = 0.5, lease = 2, listen = '%s:2382' }"):format(w:address(name)) } })
+-- The options are the cluster's size, and the ordinary hold in seconds.
+local function supervise(w, name, options)
+	options = options or {}
+	w:boot(name, { verb = "supervise", wrap = { "sh", "-c", HASTY:format(600 // (options.hold or 8)) }, etcd = { probe_timeout = "2" },
+		policy = { size = tostring(options.size or 3), keep = ("{ interval = 0.5, lease = 2, listen = '%s:2382' }"):format(w:address(name)) } })
 end
 
 -- Returns the three nodes of a new cluster.
-local function bootstrap(w, names)
-	for name in names:gmatch "%S+" do supervise(w, name) end
+local function bootstrap(w, names, options)
+	for name in names:gmatch "%S+" do supervise(w, name, options) end
 	w:converge(names)
 	return names:match "(%S+) (%S+) (%S+)"
 end
@@ -49,11 +51,14 @@ describe("the termination hook of a voter that quorum needs", function()
 	for _, provider in ipairs { "aws.asg()", TAGS } do
 		it(("is completed if the cluster is deleted with one voter down, with %s"):format(provider:match "[%a.]+"),
 			{ size = 3, hooks = HOOKS, provider = provider }, function(w, group, names)
-				local a, b, c = bootstrap(w, names)
+				local a, b, c = bootstrap(w, names, { hold = 24 }) -- a leadership transfer to a leaving node may block for 8 s
 				w:kill(b)
 				w:must_put(a, "key", "missed")
 				empty(group)
-				for _, id in ipairs { a, c } do hooked_group.await_state(group, id, "Terminated") end
+				for _, id in ipairs { a, c } do
+					hooked_group.await_state(group, id, "Terminated")
+					assert.not_matches(OVERDUE, w.machines[id].run:log(), 1, true)
+				end
 			end)
 	end
 
@@ -113,7 +118,7 @@ describe("the termination hook of an impaired instance that is cut off", functio
 	it("is completed although two voters have left since it last saw quorum",
 		{ size = 5, hooks = HOOKS, partitions = true, role = { "ec2:DescribeInstanceStatus", table.unpack(hooked_group.ROLE) } },
 		function(w, group, names)
-			for name in names:gmatch "%S+" do supervise(w, name, 5) end
+			for name in names:gmatch "%S+" do supervise(w, name, { size = 5 }) end
 			w:converge(names)
 			local a, b, c, d = names:match "(%S+) (%S+) (%S+) (%S+)"
 			w.machines[a].run:says "which has quorum"
