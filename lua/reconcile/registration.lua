@@ -171,7 +171,8 @@ end
 local function check_hooks(policy, f, results)
 	local hooked, why
 	for i, r in ipairs(results) do
-		local is_hook = r.ok and launch_hooks.of[policy.register[i]]
+		local is_holding = r.code == "quorum" and register.want(policy, f) -- a wrong name extends no hook either
+		local is_hook = (r.ok or is_holding) and launch_hooks.of[policy.register[i]]
 		if is_hook and hooked == nil then
 			local instances = tables.filter(f.inventory and f.inventory.instances or {}, function(instance)
 				return tables.find(f.cluster.members, "instance", instance.id)
@@ -181,7 +182,7 @@ local function check_hooks(policy, f, results)
 		if is_hook and why then
 			results[i] = told(i, nil, why, "missing")
 			results[i].advice = "correct the option `hook` of aws.in_service on every node and in the launch template, and "
-				.. "reload the service"
+				.. "reload the service. If the group's hooks belong to other tools, remove aws.in_service instead"
 		end
 	end
 	return hooked

@@ -323,6 +323,15 @@ describe("register.finish", function()
 				assert.is_true(register.once(run, f))
 			end
 		end)
+
+		it("checks the name while the registrar holds an instance, but not without a cluster of its own", function()
+			local function holding() return nil, "the instance is held", "quorum" end
+			launch_hooks.of[holding] = "voter"
+			local function code(f) return register.cluster(run_of(holding), f, { deadline = task.now() + 5 })[1].code end
+			local without = in_groups "second"
+			without.cluster = nil
+			assert.same({ "quorum", "missing", "quorum" }, { code(in_groups "etcd"), code(in_groups "second"), code(without) })
+		end)
 	end)
 
 	it("says once what became of each", function()

@@ -95,10 +95,20 @@ describe("an instance that is launched after a total loss", function()
 	end)
 end)
 
+describe("a cluster that is too small to release its launch hook", function()
+	it("reports a wrong name before the hook times out", { size = 1, hooks = { VOTER } }, function(w, group, name)
+		w.policy.register = "{ aws.in_service { hook = 'votre' } }"
+		await_state(group, name, "Pending:Wait")
+		kept.keep(w, name):says 'has no launch lifecycle hook named "votre", only voter'
+		assert.equal("Pending:Wait", instance(group, name).lifecycle)
+	end)
+end)
+
 describe("`finish` and a launch hook", function()
 	local function finish(w, names, hook, ...)
 		w.policy.finish, w.policy.register = "true", ("{ aws.in_service { hook = %q } }"):format(hook)
 		w:boot_all(names)
+		w:converge(names) -- `finish` warns of voters that have yet to learn of the leader
 		local run = w:beside(names:match "%S+", "finish", { ... })
 		assert.equal(0, run:exit(), run:log())
 		return run:log()
