@@ -51,7 +51,7 @@ return function(given)
 			return aws.lifecycle_states { ids = by_region[region], region = region, deadline = want.deadline }
 		end)
 		if not parts then return nil, "aws.in_service: " .. why, code end
-		local listed = {}
+		local listed, failure = {}, nil
 		for i, part in ipairs(parts) do
 			for _, one in ipairs(part) do
 				local waits, ok = one.lifecycle == "Pending:Wait", nil
@@ -59,12 +59,15 @@ return function(given)
 				table.insert(done.wanted, one.id)
 				if waits and not want.dry then
 					ok, why, code = see_to(o, want, regions[i], one)
-					if not ok then return nil, "aws.in_service: " .. why, code end
+					-- The other instances still need their heartbeats. An error is reported before a hold.
+					local is_worse = not failure or failure.code == "quorum" and code ~= "quorum"
+					if not ok and is_worse then failure = { why = why, code = code } end
 				end
 				if ok or not waits and one.lifecycle ~= "Pending" then table.insert(done.values, one.id) end
 				done.changed = done.changed or waits
 			end
 		end
+		if failure then return nil, "aws.in_service: " .. failure.why, failure.code end
 		-- An instance that is only in `wanted` is checked again soon: its hook has not opened, or AWS lists it late.
 		for _, member in ipairs(want.members) do
 			if member.state == "booting" and not listed[member.instance] then table.insert(done.wanted, member.instance) end

@@ -95,7 +95,13 @@ describe("an instance that is launched after a total loss", function()
 	end)
 end)
 
-describe("a cluster that is too small to release its launch hook", function()
+describe("a cluster that is too small to release its launch hooks", function()
+	it("extends the hook of every voter", { size = 2, hooks = { VOTER } }, function(w, group, names)
+		w.policy.register = IN_SERVICE
+		for name in names:gmatch "%S+" do kept.keep(w, name) end
+		for name in names:gmatch "%S+" do await_heartbeats(group, name) end
+	end)
+
 	it("reports a wrong name before the hook times out", { size = 1, hooks = { VOTER } }, function(w, group, name)
 		w.policy.register = "{ aws.in_service { hook = 'votre' } }"
 		await_state(group, name, "Pending:Wait")

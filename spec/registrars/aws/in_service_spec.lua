@@ -44,6 +44,16 @@ describe("aws.in_service", function()
 			{ done, why, code })
 	end)
 
+	it("extends the hook of every member that it holds, even after a refusal", function()
+		lifecycle["i-1"] = "Pending:Wait"
+		for code, message in pairs { quorum = false, http = "AccessDenied" } do
+			asked, refusal = {}, message
+			assert.equal(code, (select(3, register(want { held = "b is a learner" }))))
+			assert.same({ "RecordLifecycleActionHeartbeat etcd@east voter i-1 nil", "RecordLifecycleActionHeartbeat etcd@west voter i-3 nil" },
+				asked)
+		end
+	end)
+
 	it("has nothing to do where all are in service, whatever else is the matter", function()
 		lifecycle = {}
 		assert.is_false(assert(register(want { held = "b is a learner" })).changed)
