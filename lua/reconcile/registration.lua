@@ -182,7 +182,7 @@ local function check_hooks(policy, f, results)
 		if is_hook and why then
 			results[i] = told(i, nil, why, "missing")
 			results[i].advice = "correct the option `hook` of aws.in_service on every node and in the launch template, and "
-				.. "reload the service. If the group's hooks belong to other tools, remove aws.in_service instead"
+				.. "reload the service, or remove aws.in_service if no group has a launch hook for etcd-bootstrap"
 		end
 	end
 	return hooked

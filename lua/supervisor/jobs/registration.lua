@@ -30,9 +30,8 @@ end
 ---@private
 function registration:resolve_stall(f)
 	local hooks = launch_hooks.named_by(self.services.policy)
-	local misnamed = tables.any(self.results, function(result) return result.advice end)
 	local responsible = f.keeps and f.cluster and f.inventory and not standing.current().refusal
-	local stalled = responsible and hooks[1] and not misnamed and stalled_launch.resolve(f, hooks) or nil
+	local stalled = responsible and hooks[1] and stalled_launch.resolve(f, hooks) or nil
 	if self.once("stalled", stalled and stalled.detail) and stalled then
 		log.warn(stalled.advice and ("%s; %s"):format(stalled.detail, stalled.advice) or stalled.detail)
 	end

@@ -1,6 +1,7 @@
 -- What the registration job reports about a launch hook.
 -- SPDX-License-Identifier: MIT
 local registration = require "supervisor.jobs.registration"
+local scratch = require "spec.support.scratch"
 local supervisor = require "spec.support.supervisor"
 
 describe("the registration job", function()
@@ -22,6 +23,18 @@ describe("the registration job", function()
 	it("gives the advice for a stalled launch", function()
 		local stalled = report({ HELD }, "booting", { detail = "stalled", advice = "terminate a" })
 		assert.same({ "waiting", "stalled", "terminate a" }, { stalled.condition, stalled.detail, stalled.advice })
+	end)
+
+	it("resolves a stalled launch although another group's hook has a wrong name", function()
+		local stalled_launch, registrar = require "supervisor.stalled_launch", function() end
+		local resolve = stalled_launch.resolve
+		finally(function() stalled_launch.resolve = resolve end)
+		function stalled_launch.resolve(_, hooks) return { detail = hooks[1], advice = "terminate a" } end
+		require "cloud.aws.launch_hooks".of[registrar] = "voter"
+		local job = registration.new((supervisor.services { register = { registrar } }))
+		job.results = { MISNAMED }
+		scratch.logged(job.resolve_stall, job, { keeps = true, cluster = {}, inventory = {} })
+		assert.equal("voter", job.stalled.detail)
 	end)
 
 	it("does not let a held hook hide another registrar's failure", function()
