@@ -40,6 +40,7 @@ local NAMES = {
 
 ---@class Jobs  A job is also the field of its name, for the jobs that follow it. No state uses those.
 ---@field backup BackupJob
+---@field termination TerminationJob
 ---@field hook Hook
 ---@field private services Services
 ---@field private list {name: string, job: Job, worker: Worker}[]

@@ -10,6 +10,7 @@ local disruption = require "operations.disruption"
 local guarded = require "util.guarded"
 local job = require "supervisor.job"
 local needed_voter = require "supervisor.needed_voter"
+local runs = require "reconcile.runs"
 local supervised = require "reconcile.supervised"
 local task = require "util.task"
 local throttle = require "util.throttle"
@@ -19,12 +20,14 @@ local throttle = require "util.throttle"
 ---@field private source function?  the provider's own source of notices
 ---@field private leads boolean?  the local member is the leader
 ---@field private voter NeededVoter?  from the first pass on
+---@field private held_at number?  when a pass last chose to extend the lifecycle hook, unless it was released since
 ---@field private error string?  why the last check failed
 local termination = job.class()
 
 local AHEAD = 600 -- seconds before the termination at which the member leaves; until then it may be called off
 local HANDOVER = 10 -- seconds for the leadership to move
 local DEADLINE_MARGIN, TIMEOUT, BOOT_TIMEOUT = 30, 30, 2 -- seconds
+local UNATTENDED = 2 * runs.LONG_PASS_TIMEOUT -- seconds without a pass, after which a lifecycle hook may time out
 
 ---Seconds for which a lifecycle hook is held if the member cannot leave, and quorum does not need it. keep.resize may
 ---spend half of that waiting for a successor.
@@ -91,7 +94,7 @@ end
 function termination:release()
 	local notice = self.notice
 	if not notice or not notice.done or notice.finished then return end
-	notice.finished = true
+	notice.finished, self.held_at = true, nil
 	local ok, message = task.within(TIMEOUT, guarded.call, "notice.done", notice.done)
 	if ok and message == "early" then
 		if self.once("early", true) then log.info "waiting for the termination lifecycle hook to open" end
@@ -156,6 +159,7 @@ function termination:hold(notice, f)
 	local is_overdue = is_needed and notice.since and task.now() - notice.since > termination.HOLD
 	if not notice.finished and self:is_hold_over(notice, f) then return self:release() end
 	if notice.finished or not notice.busy then return end
+	self.held_at = task.now()
 	local held, hold_error = notice.busy()
 	if self.once("hold", not held and hold_error or nil) then
 		log.warn("cannot delay the termination of this instance: " .. hold_error)
@@ -165,6 +169,22 @@ function termination:hold(notice, f)
 		log.warn(("this node cannot confirm that the cluster has quorum without it, so it keeps delaying the "
 			.. "termination of its instance. Start, reconnect or replace the other voters. To terminate it anyway, "
 			.. "which can lose quorum and its newest writes, run `%s`"):format(command))
+	end
+end
+
+---(waits) Repeats the last pass's heartbeat if the next pass is late, as it is while the provider does not respond.
+---That pass reports any failure.
+function termination:extend()
+	local notice, age = self.notice, task.now() - (self.held_at or -math.huge)
+	local is_late = age > self.services.policy.keep.interval and age < UNATTENDED
+	if is_late and notice and notice.quorum_hold then task.within(TIMEOUT, guarded.call, "notice.busy", notice.busy) end
+end
+
+---Keeps the lifecycle hook from timing out between passes. Runs until it is cancelled.
+function termination:keep_alive()
+	while true do
+		task.sleep(self.services.policy.keep.interval)
+		self:extend()
 	end
 end
 

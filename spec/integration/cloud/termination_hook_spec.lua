@@ -9,6 +9,12 @@ local it, HOOKS = hooked_group.it, { hooked_group.LEAVE }
 local TAGS = [[aws.tags { ["aws:autoscaling:groupName"] = "etcd" }]]
 local OVERDUE = "keeps delaying the termination of its instance"
 
+-- A provider that does not respond while a file exists.
+local STALLING = [[(function(path, provider) return function(ask)
+	while require "core.fs".stat(path) do require "task".sleep(0.1) end
+	return provider(ask)
+end end)(%q, %s)]]
+
 -- Divides the ordinary hold of 600 s by a number. The shell gets the binary as $0.
 local HASTY = 'exec "$0" lua tools/chaos/scenarios/autoscaling/hasty.lua %d "$@"'
 
@@ -98,6 +104,24 @@ describe("the termination hook of a voter that quorum needs", function()
 			await_overdue(w, group, a)
 			w.network:heal()
 			w:must_put(c, "later", "accepted")
+			supervise(w, b)
+			await_departure(w, group, a, b, c)
+		end)
+
+	it("is held while a pass takes longer than the hook's timeout",
+		{ size = 3, hooks = { { name = "leave", transition = hooked_group.LEAVE.transition, heartbeat_timeout = 60 } } },
+		function(w, group, names)
+			local stalls = w.root .. "/stalls"
+			w.policy.discover = STALLING:format(stalls, w.policy.discover)
+			local a, b, c = bootstrap(w, names)
+			w:kill(b)
+			w:must_put(a, "key", "missed")
+			group:replace(a)
+			await_overdue(w, group, a)
+			world.write(stalls, "")
+			w.machines[a].run:says "the provider did not respond"
+			await_overdue(w, group, a)
+			assert(os.remove(stalls))
 			supervise(w, b)
 			await_departure(w, group, a, b, c)
 		end)

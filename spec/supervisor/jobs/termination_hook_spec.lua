@@ -83,7 +83,7 @@ local function draining(group, desired, first)
 	pass(first or "abc", true)
 	pass(first or "abc", true)
 	job.notice.since = task.now() - termination.HOLD - 1
-	return pass
+	return pass, job
 end
 
 local function new_group(case)
@@ -231,6 +231,30 @@ describe("the termination hook of a voter that has lost quorum", function()
 			pass("a", not case.is_unlisted)
 			pass("a", not case.is_unlisted)
 			assert.equal(case[1]:find "^is held" and "Terminating:Wait" or "Terminating:Proceed", group.lifecycle)
+		end)
+	end
+end)
+
+describe("the termination hook between passes", function()
+	for _, case in ipairs {
+		{ "is extended if the next pass is late", heartbeats = 1 },
+		{ "is not extended again right after a pass", age = 0 },
+		{ "is not extended once the passes have stopped for good", age = 601 },
+		{ "is not extended after a completion that AWS refused", is_given_up = true },
+	} do
+		it(case[1], function()
+			local group = new_group { capacity = 3 }
+			local pass, job = draining(group, 3)
+			group.lifecycle = "Terminating:Wait"
+			pass("ab", true)
+			job.held_at = job.held_at - (case.age or 60)
+			if case.is_given_up then
+				group.failures.answer_hook = "denied"
+				pass("abc", true)
+			end
+			group.failures, group.heartbeats = {}, 0
+			job:extend()
+			assert.same({ "Terminating:Wait", case.heartbeats or 0 }, { group.lifecycle, group.heartbeats })
 		end)
 	end
 end)

@@ -19,8 +19,7 @@ local RESTART_DELAY, GATE_TIMEOUT = 5 / SPEED, 600 // SPEED -- as in the templat
 local HOST = "10.77.255.254"
 local HASTY = world.here .. "/tools/chaos/scenarios/autoscaling/hasty.lua"
 
--- The template's policy, on this node's paths and with its times divided by SPEED. No heartbeat is sent while etcd
--- stops, so stop_timeout and the unscaled probes around it must fit into the termination hook's timeout.
+-- The template's policy, on this node's paths and with its times divided by SPEED.
 local POLICY = [[
 local policy = (function()
 %s
