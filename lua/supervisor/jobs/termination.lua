@@ -27,6 +27,7 @@ local termination = job.class()
 local AHEAD = 600 -- seconds before the termination at which the member leaves; until then it may be called off
 local HANDOVER = 10 -- seconds for the leadership to move
 local DEADLINE_MARGIN, TIMEOUT, BOOT_TIMEOUT = 30, 30, 2 -- seconds
+local HEARTBEAT_PERIOD = 10 -- seconds between passes, at most; AWS's shortest timeout is three times that
 local UNATTENDED = 2 * runs.LONG_PASS_TIMEOUT -- seconds without a pass, after which a lifecycle hook may time out
 
 ---Seconds for which a lifecycle hook is held if the member cannot leave, and quorum does not need it. keep.resize may
@@ -172,18 +173,22 @@ function termination:hold(notice, f)
 	end
 end
 
+local function heartbeat_period(policy)
+	return math.min(policy.keep.interval, HEARTBEAT_PERIOD)
+end
+
 ---(waits) Repeats the last pass's heartbeat if the next pass is late, as it is while the provider does not respond.
 ---That pass reports any failure.
 function termination:extend()
 	local notice, age = self.notice, task.now() - (self.held_at or -math.huge)
-	local is_late = age > self.services.policy.keep.interval and age < UNATTENDED
+	local is_late = age > heartbeat_period(self.services.policy) and age < UNATTENDED
 	if is_late and notice and notice.quorum_hold then task.within(TIMEOUT, guarded.call, "notice.busy", notice.busy) end
 end
 
 ---Keeps the lifecycle hook from timing out between passes. Runs until it is cancelled.
 function termination:keep_alive()
 	while true do
-		task.sleep(self.services.policy.keep.interval)
+		task.sleep(heartbeat_period(self.services.policy))
 		self:extend()
 	end
 end

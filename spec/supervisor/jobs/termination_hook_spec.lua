@@ -238,6 +238,7 @@ end)
 describe("the termination hook between passes", function()
 	for _, case in ipairs {
 		{ "is extended if the next pass is late", heartbeats = 1 },
+		{ "is extended however long keep.interval is", interval = 90, heartbeats = 1 },
 		{ "is not extended again right after a pass", age = 0 },
 		{ "is not extended once the passes have stopped for good", age = 601 },
 		{ "is not extended after a completion that AWS refused", is_given_up = true },
@@ -247,7 +248,7 @@ describe("the termination hook between passes", function()
 			local pass, job = draining(group, 3)
 			group.lifecycle = "Terminating:Wait"
 			pass("ab", true)
-			job.held_at = job.held_at - (case.age or 60)
+			job.held_at, job.services.policy.keep.interval = job.held_at - (case.age or 60), case.interval or 10
 			if case.is_given_up then
 				group.failures.answer_hook = "denied"
 				pass("abc", true)
