@@ -27,7 +27,7 @@ local termination = job.class()
 local AHEAD = 600 -- seconds before the termination at which the member leaves; until then it may be called off
 local HANDOVER = 10 -- seconds for the leadership to move
 local DEADLINE_MARGIN, TIMEOUT, BOOT_TIMEOUT = 30, 30, 2 -- seconds
-local HEARTBEAT_PERIOD = 10 -- seconds between passes, at most; AWS's shortest timeout is three times that
+local HEARTBEAT_PERIOD = 10 -- seconds between extra heartbeats, at most; the first may take twice that
 local UNATTENDED = 2 * runs.LONG_PASS_TIMEOUT -- seconds without a pass, after which a lifecycle hook may time out
 
 ---Seconds for which a lifecycle hook is held if the member cannot leave, and quorum does not need it. keep.resize may
@@ -177,8 +177,7 @@ local function heartbeat_period(policy)
 	return math.min(policy.keep.interval, HEARTBEAT_PERIOD)
 end
 
----(waits) Repeats the last pass's heartbeat if the next pass is late, as it is while the provider does not respond.
----That pass reports any failure.
+---(waits) Repeats the last pass's heartbeat if that is a period old. The next pass reports any failure.
 function termination:extend()
 	local notice, age = self.notice, task.now() - (self.held_at or -math.huge)
 	local is_late = age > heartbeat_period(self.services.policy) and age < UNATTENDED
