@@ -236,7 +236,7 @@ end
 ---@return "leader"|"restore"|nil  where the snapshot came from
 local function lost_snapshot(place, files)
 	local base, from_leader = wal.base(files)
-	if not base or (wal.newest_snapshot(place.snap) or base) >= base then return nil end
+	if not base or (wal.starting_snapshot(files, place.snap) or base) >= base then return nil end
 	local version = db.cluster_version(place.database)
 	if version and etcd_version.at_least(version, "3.7.0") then return nil end
 	return from_leader and "leader" or "restore"
@@ -375,11 +375,11 @@ end
 
 -- Such a member has every key, but as the leader it would send its entries in place of a snapshot.
 local function unfit_to_lead(place, files)
-	return wal.newest_snapshot(place.snap) == 0 and lost_snapshot(place, files) == "restore"
+	return wal.starting_snapshot(files, place.snap) == 0 and lost_snapshot(place, files) == "restore"
 		and db.cluster_version(place.database)
-		and ("the .snap files in %s are missing or empty, so a member that joins under this one may lack the restored keys. "
+		and ("%s has no usable .snap file, so a member that joins under this one may lack the restored keys. "
 			.. 'Before any member joins or is repaired, restart this one once with ETCD_SNAPSHOT_COUNT = "1" in the policy key '
-			.. "`etcd.extra`, and then without it"):format(place.snap) or nil
+			.. "`etcd.extra`. When `diagnose` no longer reports this, restart it without that setting"):format(place.snap) or nil
 end
 
 -- What is wrong with an intact log, on which not every etcd would start, or not for ever -> message | nil
@@ -410,7 +410,8 @@ end
 ---@param minor integer
 ---@return string?
 function datadir.unfit(place, members, minor)
-	if minor == 6 and not datadir.unreadable(place, minor) and wal.has_old_keys(place.snap) then
+	local names = minor == 6 and not datadir.unreadable(place, minor) and datadir.segments(place)
+	if names and names[1] and wal.has_old_keys(wal.files(place.wal, names), place.snap) then
 		return "etcd 3.6 does not start with keys written by the v2 API; delete those keys, then restart etcd 3.5 once with "
 			.. "--snapshot-count=1"
 	end

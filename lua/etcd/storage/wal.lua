@@ -240,12 +240,23 @@ local function committed_snapshots(sound)
 	return last, known
 end
 
--- Returns the index of the newest of these snapshots that has a valid file, where etcd before 3.7 begins.
-local function newest_saved(known, snap_dir)
-	for _, snapshot in ipairs((snapshot_files(snap_dir))) do
-		if known[snapshot] and loads(snap_dir, snapshot) then return index_of(snapshot) end
+---Returns the Raft index of the snapshot that etcd before 3.7 starts from: 0 if there is none, and nil if the directory
+---cannot be read. etcd writes the file before the WAL's record of it, and ignores a file without that record.
+---What cannot be read rules out no file.
+---@param files WalFiles
+---@param snap_dir string
+---@return integer?
+---@return string? path
+function wal.starting_snapshot(files, snap_dir)
+	local snapshots, listed = snapshot_files(snap_dir)
+	local sound = snapshots[1] and read_from(files, 1)
+	local recorded = sound and not sound.why and select(2, committed_snapshots(sound))
+	for _, snapshot in ipairs(snapshots) do
+		if (not recorded or recorded[snapshot]) and loads(snap_dir, snapshot) ~= false then
+			return index_of(snapshot), ("%s/%s.snap"):format(snap_dir, snapshot)
+		end
 	end
-	return 0
+	return listed and 0 or nil
 end
 
 local function told(sound)
@@ -287,9 +298,9 @@ function wal.damage(files, snap_dir, applied)
 	local sound = read_from(files, 1)
 	if not sound then return nil end
 	if not sound.why then
-		local last, known = committed_snapshots(sound)
+		local last = committed_snapshots(sound)
 		local begins = not applied or has_state(snap_dir, applied, last)
-		return (not begins or flaw(files, last)) and flaw(files, newest_saved(known, snap_dir))
+		return (not begins or flaw(files, last)) and flaw(files, wal.starting_snapshot(files, snap_dir) or 0)
 	end
 	-- etcd before 3.4.8 did not read the segments before its newest snapshot.
 	local needless = snapshot_files(snap_dir)[1]
@@ -381,19 +392,19 @@ end
 ---@param minor integer  6 or higher
 ---@return integer?
 function wal.unreadable(files, snap_dir, minor)
-	local newest = snapshot_files(snap_dir)[1]
-	local from = newest and index_of(newest) or 0
+	local from = wal.starting_snapshot(files, snap_dir) or 0
 	local sound = read_from(files, wal.segment_of(files.names, from) or 1)
 	local entry = sound and (minor == 6 and sound.v2_asked or minor > 6 and sound.v2)
 	return entry and entry > from and entry or nil
 end
 
--- Whether the newest snapshot has keys that clients have written by the second API; etcd 3.6 does not start on them.
+---Returns whether the starting snapshot has keys of the v2 API. etcd 3.6 does not start on them.
+---@param files WalFiles
 ---@param snap_dir string
 ---@return boolean
-function wal.has_old_keys(snap_dir)
-	local newest = snapshot_files(snap_dir)[1]
-	local text = newest and fs.read(("%s/%s.snap"):format(snap_dir, newest), SNAPSHOT)
+function wal.has_old_keys(files, snap_dir)
+	local _, path = wal.starting_snapshot(files, snap_dir)
+	local text = path and fs.read(path, SNAPSHOT)
 	return text ~= nil and text:find('"Path":"/1/', 1, true) ~= nil
 end
 

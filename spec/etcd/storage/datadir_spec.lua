@@ -41,6 +41,14 @@ local function wal(content, name)
 	raw(content, name)
 end
 
+-- Writes a snapshot file, and returns the WAL records without which etcd ignores it.
+local function save_snapshot(index, content)
+	assert(fs.mkdir(path "member/snap"))
+	assert(fs.write(path(("member/snap/0000000000000002-%016x.snap"):format(index)),
+		int(1, framed.roll(0, content)) .. bytes(2, content)))
+	return frame(3, int(1, 2) .. int(2, 1) .. int(3, index)) .. frame(5, int(1, index) .. int(2, 2))
+end
+
 local function permit(allowed)
 	return { take = function(_, action)
 		assert.equal(allowed.action, action)
@@ -200,15 +208,16 @@ describe("datadir", function()
 	end)
 
 	it("knows the last entry that a newer etcd could not read, unless it begins after that", function()
-		local function unreadable(request)
-			wal(META .. FOUNDERS .. frame(2, int(1, 0) .. int(2, 2) .. int(3, 3) .. bytes(4, int(1, 7) .. bytes(2, request))))
+		local function unreadable(request, records)
+			wal(META .. FOUNDERS .. frame(2, int(1, 0) .. int(2, 2) .. int(3, 3) .. bytes(4, int(1, 7) .. bytes(2, request)))
+				.. (records or ""))
 			return { datadir.unreadable(place, 5) or 0, datadir.unreadable(place, 6) or 0, datadir.unreadable(place, 7) or 0 }
 		end
 		assert.same({ 0, 3, 3 }, unreadable "QGET")
 		assert.same({ 0, 0, 3 }, unreadable "/0/members/1")
-		assert(fs.mkdir(path "member/snap"))
-		assert(fs.write(path "member/snap/0000000000000002-0000000000000003.snap", "x"))
-		assert.same({ 0, 0, 0 }, unreadable "QGET")
+		local records = save_snapshot(3, "x")
+		assert.same({ 0, 3, 3 }, unreadable "QGET")
+		assert.same({ 0, 0, 0 }, unreadable("QGET", records))
 	end)
 
 	it("knows it in a log whose first segment is gone", function()
@@ -218,14 +227,14 @@ describe("datadir", function()
 
 	it("is unfit for etcd 3.6 where the newest snapshot has keys of the second API", function()
 		local function snapshot(index, keys)
-			assert(fs.write(path(("member/snap/0000000000000002-%016x.snap"):format(index)), '{"Path":"/0/members"}' .. keys))
+			wal(META .. FOUNDERS .. NORMAL .. save_snapshot(index, '{"Path":"/0/members"}' .. keys))
 			return datadir.unfit(place, {}, 6)
 		end
-		wal(META .. FOUNDERS .. NORMAL)
-		assert(fs.mkdir(path "member/snap"))
 		assert.is_nil(snapshot(3, ""))
 		assert.matches("keys written by the v2 API", snapshot(4, '{"Path":"/1/old"}'), 1, true)
 		assert.is_nil(datadir.unfit(place, {}, 7))
+		save_snapshot(5, "{}")
+		assert.matches("keys written by the v2 API", datadir.unfit(place, {}, 6), 1, true)
 		assert.is_nil(snapshot(5, ""))
 	end)
 

@@ -55,13 +55,20 @@ describe("the data of a stopped etcd", function()
 		local starts = restored or case[1] == "member"
 		it(("%s a snapshot file on etcd 3.6 after %s"):format(starts and "starts without" or "needs", case[2]), function()
 			log:append(table.unpack(case, 3))
-			write_database(9, "3.6.0")
-			local path = here:write(("data/member/snap/%016x-%016x.snap"):format(2, 9), wal_log.SNAPSHOT_FILE)
+			write_database(11, "3.6.0")
+			local function assert_without_snapshot()
+				assert.equal(starts, not datadir.read(place).incomplete)
+				assert.equal(restored, datadir.doubt(place) ~= nil)
+			end
+			assert_without_snapshot()
+			local path = here:write(("data/member/snap/%016x-%016x.snap"):format(3, 11), wal_log.SNAPSHOT_FILE)
+			assert_without_snapshot() -- etcd was stopped before it had recorded the file in its WAL
+			for index = case[2]:find "uncommitted" and 2 or 10, 11 do log:append(entry(3, index)) end
+			log:append(commit(11), snapshot(3, 11))
 			assert.is_nil(datadir.read(place).incomplete)
 			assert.is_nil(datadir.doubt(place))
 			assert(fs.write(path, ""))
-			assert.equal(starts, not datadir.read(place).incomplete)
-			assert.equal(restored, datadir.doubt(place) ~= nil)
+			assert_without_snapshot()
 		end)
 	end
 

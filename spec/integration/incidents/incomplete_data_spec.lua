@@ -3,10 +3,12 @@
 local assert = require "luassert"
 local damage = require "spec.integration.damage"
 local datadir = require "etcd.storage.datadir"
+local fs = require "core.fs"
 local history = require "spec.integration.history"
 local http = require "core.http"
 local json = require "core.json"
 local kept = require "spec.integration.kept"
+local wal_log = require "spec.support.wal_log"
 local world = require "spec.integration.world"
 
 local REFUSAL = "the data is incomplete: the WAL segment after"
@@ -176,7 +178,9 @@ describe("a recovered member without its .snap files", function()
 		w:boot "a":says "may lack the restored keys"
 		w:must_get("a", "key", "value")
 		w:stop "a"
-		w:boot("a", { etcd = { extra = '{ ETCD_SNAPSHOT_COUNT = "1" }' } })
+		-- etcd leaves such a file if it is stopped before it has recorded the snapshot in its WAL.
+		assert(fs.write(("%s/%016x-%016x.snap"):format(place.snap, 2, 2), wal_log.SNAPSHOT_FILE))
+		w:boot("a", { etcd = { extra = '{ ETCD_SNAPSHOT_COUNT = "1" }' } }):says "may lack the restored keys"
 		world.wait(function() return not datadir.doubt(place) end, 30, "etcd has saved a snapshot")
 		w:stop "a"
 		w:list { "a", "b" }
