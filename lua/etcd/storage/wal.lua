@@ -199,7 +199,7 @@ local function loads(snap_dir, snapshot)
 end
 
 ---Returns the Raft index of the newest snapshot file: 0 if there is none, and nil if the directory cannot be read.
----Like etcd, it skips a file that is empty or has a wrong checksum.
+---Like etcd, it skips a file that is empty or has a wrong checksum. Unlike starting_snapshot, it does not read the WAL.
 ---@param snap_dir string
 ---@return integer?
 function wal.newest_snapshot(snap_dir)
@@ -242,7 +242,7 @@ end
 
 ---Returns the Raft index of the snapshot that etcd before 3.7 starts from: 0 if there is none, and nil if the directory
 ---cannot be read. etcd writes the file before the WAL's record of it, and ignores a file without that record.
----What cannot be read rules out no file.
+---If the WAL is unreadable or damaged, every valid file counts. An unreadable file counts too.
 ---@param files WalFiles
 ---@param snap_dir string
 ---@return integer?
@@ -392,7 +392,8 @@ end
 ---@param minor integer  6 or higher
 ---@return integer?
 function wal.unreadable(files, snap_dir, minor)
-	local from = wal.starting_snapshot(files, snap_dir) or 0
+	local whole = minor > 6 and read_from(files, 1)
+	local from = whole and not whole.why and committed_snapshots(whole) or wal.starting_snapshot(files, snap_dir) or 0
 	local sound = read_from(files, wal.segment_of(files.names, from) or 1)
 	local entry = sound and (minor == 6 and sound.v2_asked or minor > 6 and sound.v2)
 	return entry and entry > from and entry or nil
