@@ -254,7 +254,7 @@ local function incomplete(place, dir, files)
 	local missing = wal.missing_end(files, dir.applied)
 	if missing then return missing .. ", so etcd would vote without writes that it has acknowledged" end
 	return (dir.applied or 0) > 0 and lost_snapshot(place, files) == "leader"
-		and ("%s has no usable .snap file, so etcd would crash"):format(place.snap)
+		and ("the .snap file of the leader's snapshot is missing or unusable in %s, so etcd would crash"):format(place.snap)
 end
 
 -- After a downgrade, etcd 3.4 leaves an outdated term in the database.

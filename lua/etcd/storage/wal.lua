@@ -240,21 +240,26 @@ local function committed_snapshots(sound)
 	return last, known
 end
 
+-- Like snapshot_files, but only those that the WAL records, or all if it is unreadable or damaged. etcd writes the file
+-- before the record, and ignores a file without one.
+local function recorded_files(files, snap_dir)
+	local snapshots, listed = snapshot_files(snap_dir)
+	local sound = snapshots[1] and read_from(files, 1)
+	if not sound or sound.why then return snapshots, listed end
+	local _, recorded = committed_snapshots(sound)
+	return tables.filter(snapshots, function(snapshot) return recorded[snapshot] end), listed
+end
+
 ---Returns the Raft index of the snapshot that etcd before 3.7 starts from: 0 if there is none, and nil if the directory
----cannot be read. etcd writes the file before the WAL's record of it, and ignores a file without that record.
----If the WAL is unreadable or damaged, every valid file counts. An unreadable file counts too.
+---cannot be read. An unreadable file counts as valid.
 ---@param files WalFiles
 ---@param snap_dir string
 ---@return integer?
 ---@return string? path
 function wal.starting_snapshot(files, snap_dir)
-	local snapshots, listed = snapshot_files(snap_dir)
-	local sound = snapshots[1] and read_from(files, 1)
-	local recorded = sound and not sound.why and select(2, committed_snapshots(sound))
+	local snapshots, listed = recorded_files(files, snap_dir)
 	for _, snapshot in ipairs(snapshots) do
-		if (not recorded or recorded[snapshot]) and loads(snap_dir, snapshot) ~= false then
-			return index_of(snapshot), ("%s/%s.snap"):format(snap_dir, snapshot)
-		end
+		if loads(snap_dir, snapshot) ~= false then return index_of(snapshot), ("%s/%s.snap"):format(snap_dir, snapshot) end
 	end
 	return listed and 0 or nil
 end
@@ -392,8 +397,8 @@ end
 ---@param minor integer  6 or higher
 ---@return integer?
 function wal.unreadable(files, snap_dir, minor)
-	local whole = minor > 6 and read_from(files, 1)
-	local from = whole and not whole.why and committed_snapshots(whole) or wal.starting_snapshot(files, snap_dir) or 0
+	local newest = minor > 6 and recorded_files(files, snap_dir)[1] -- etcd 3.7 does not read the file's content
+	local from = newest and index_of(newest) or wal.starting_snapshot(files, snap_dir) or 0
 	local sound = read_from(files, wal.segment_of(files.names, from) or 1)
 	local entry = sound and (minor == 6 and sound.v2_asked or minor > 6 and sound.v2)
 	return entry and entry > from and entry or nil
