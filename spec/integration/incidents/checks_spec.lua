@@ -55,7 +55,11 @@ describe("diagnose", function()
 		pki.self_issuing(w)
 		kept.founded(w, "a b c")
 		local data, logged = w:machine "a".data, #w:machine "b".run:log()
-		local before = { fs.list(data), fs.list(data .. ".state") }
+		local function files() return { fs.list(data), fs.list(data .. ".state") } end
+		local before = world.wait(function()
+			local listed = files()
+			return not tables.any(listed[2], function(name) return name:find "^%.etcd%-bootstrap%." end) and listed
+		end, 30, "the supervisor has no temporary file")
 		local report, names = await_first_advice(w, "a", "^nothing"), {}
 		for i, check in ipairs(report.checks) do
 			assert.equal(check.name == "inbound" and "not tested" or "ok", check.result, check.name .. ": " .. check.detail)
@@ -63,7 +67,7 @@ describe("diagnose", function()
 		end
 		assert.equal("service supervisor program disk-space disk-access disk-write port port peer peer-tls peer-clock peer "
 			.. "peer-tls peer-clock inbound cpu etcd-leader etcd-lag etcd-alarms etcd-fsync etcd-leader-changes", table.concat(names, " "))
-		assert.same(before, { fs.list(data), fs.list(data .. ".state") })
+		world.await_same(before, files)
 		assert.not_matches("rejected connection", w:machine "b".run:log():sub(logged))
 
 		local env = { LD_PRELOAD = "/usr/$LIB/faketime/libfaketime.so.1", FAKETIME_DONT_FAKE_MONOTONIC = "1", NO_FAKE_STAT = "1" }
