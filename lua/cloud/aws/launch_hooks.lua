@@ -10,7 +10,7 @@ local launch_hooks = {}
 ---@type table<function, string>
 launch_hooks.of = setmetatable({}, { __mode = "k" })
 
----(waits) Sends a heartbeat if an instance is in the state Pending:Wait, and returns whether it is.
+---(waits) Sends a heartbeat if an instance is in the state Pending:Wait, and returns whether that extended the hook.
 ---@param hook string
 ---@param instance Instance
 ---@param deadline number
@@ -19,10 +19,12 @@ function launch_hooks.extend(hook, instance, deadline)
 	local states, message, code = groups.states { ids = { instance.id }, region = instance.region, deadline = deadline }
 	if not states then return nil, message, code end
 	if not states[1] or states[1].lifecycle ~= "Pending:Wait" then return false end
-	return groups.answer_hook {
+	local answered, detail, error_code = groups.answer_hook {
 		group = states[1].group, hook = hook, id = instance.id, region = instance.region, deadline = deadline,
 		complete = false,
 	}
+	if not answered then return nil, detail, error_code end
+	return detail ~= "inactive"
 end
 
 ---Returns the names of the hooks that a policy's registrars complete.
