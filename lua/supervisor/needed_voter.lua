@@ -25,7 +25,8 @@ local task = require "util.task"
 ---@field private inventory Inventory?  the last that could be read
 ---@field private desired integer?  of the last inventory that showed this instance as leaving
 ---@field private voters Member[]  as of the last pass in which the cluster had quorum
----@field private absences table<Id, integer>  by member ID, how many such passes in a row it did not work in
+---@field private absences table<Id, number>  by member ID, how many such passes in a row it did not work in; infinite
+---  if it has responded without quorum since it last worked
 ---@field private staying Member[]  the other voters that were staying when quorum last needed the local member
 local needed_voter = {}
 needed_voter.__index = needed_voter
@@ -43,11 +44,16 @@ end
 function needed_voter:observe(f)
 	self.inventory = f.inventory or self.inventory
 	if (clusters.myself(f.inventory) or {}).state == "leaving" then self.desired = f.inventory.desired end
-	if not f.cluster then return end
 	local absences = {}
-	self.voters = clusters.voters(f.cluster)
+	self.voters = f.cluster and clusters.voters(f.cluster) or self.voters
 	for _, member in ipairs(self.voters) do
-		absences[member.id] = clusters.answered(member, f.probes, "quorum") and 0 or (self.absences[member.id] or 0) + 1
+		if f.cluster and clusters.answered(member, f.probes, "quorum") then
+			absences[member.id] = 0
+		elseif self:is_reachable(member, f) then
+			absences[member.id] = math.huge
+		else
+			absences[member.id] = (self.absences[member.id] or 0) + (f.cluster and 1 or 0)
+		end
 	end
 	self.absences = absences
 end
@@ -95,8 +101,7 @@ end
 function needed_voter:count_presumed(members, group, f)
 	local unreachable = {}
 	for _, member in ipairs(members) do
-		local was_working = self.absences[member.id] <= TOLERATED_ABSENCES
-		if was_working and self:instance(member) and not self:is_reachable(member, f) then
+		if self.absences[member.id] <= TOLERATED_ABSENCES and self:instance(member) then
 			table.insert(unreachable, self:describe(member, f))
 		end
 	end

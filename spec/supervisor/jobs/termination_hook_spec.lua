@@ -233,6 +233,22 @@ describe("the termination hook of a voter that has lost quorum", function()
 			assert.equal(case[1]:find "^is held" and "Terminating:Wait" or "Terminating:Proceed", group.lifecycle)
 		end)
 	end
+
+	it("is held after a cut if another voter's last response showed no quorum", function()
+		for seed = SEED or 1, SEED or SEEDS do
+			math.randomseed(seed)
+			local group = new_group { capacity = 3, source = "aws.tags" }
+			local pass = draining(group)
+			group.verdicts = { c = ({ "refused", "no-quorum", "waiting" })[math.random(3)] }
+			for _ = 1, math.random(2) do pass(math.random(2) == 1 and "a" or "ab", math.random(3) > 1) end
+			local has_returned = math.random(4) == 1
+			group.verdicts = { b = "unknown", c = "unknown" }
+			if has_returned then pass("abc", true) end
+			group.lifecycle = "Terminating:Wait"
+			for _ = 1, 2 do pass("a", true) end
+			assert.equal(has_returned and "Terminating:Proceed" or "Terminating:Wait", group.lifecycle, "seed " .. seed)
+		end
+	end)
 end)
 
 describe("the termination hook between passes", function()
