@@ -2,7 +2,8 @@
 --
 -- Invariant: nothing is found in data that only etcd has changed, or that cannot be read. etcd saves a snapshot before
 -- it purges the segments that precede it, and a finding counts only if the directories did not change meanwhile.
--- Of intact data, this reads the file names, the first bytes of each segment, and each new snapshot file once.
+-- Of intact data, this reads the file names and the first bytes of each segment. It reads a new snapshot file once,
+-- with the segment that records it.
 -- SPDX-License-Identifier: MIT
 local core = require "core.wal"
 local fs = require "core.fs"
@@ -19,7 +20,7 @@ local REREAD_AFTER = 60 -- seconds
 
 ---@class DataFiles
 ---@field segments string[]  without those that were emptied
----@field snapshot integer  the Raft index of the newest snapshot file, or 0
+---@field snapshot integer  the Raft index of the newest snapshot file that the WAL records, or 0
 ---@field database boolean
 ---@field overflow integer  bytes by which the last segment exceeds wal.SEGMENT_SIZE
 ---@field key string  changes with any of these
@@ -32,7 +33,7 @@ local function list(place)
 		if used == nil then return nil end
 		if used then segments[#segments + 1], last = name, all.stats[i] end
 	end
-	local snapshot = wal.newest_snapshot(place.snap)
+	local snapshot = wal.starting_snapshot(all, place.snap)
 	if not last or not snapshot then return nil end
 	local exists, overflow = not database.is_absent(place.database), math.max(0, last.size - wal.SEGMENT_SIZE)
 	return { segments = segments, snapshot = snapshot, database = exists, overflow = overflow,

@@ -141,14 +141,15 @@ end
 -- How far the segments from the first-th on are sound, and what they say -> Sound with its path | nil, message
 local function read_from(files, first, last)
 	local paths, mark = fingerprint(files, first, last)
-	if sounded[first] == nil or sounded[first].mark ~= mark then
+	local range = first .. "-" .. first + #paths
+	if sounded[range] == nil or sounded[range].mark ~= mark then
 		if sounded.dir ~= files.dir then sounded = { dir = files.dir } end
 		local sound, why = core.sound(paths)
 		if not sound then return nil, why end
 		sound.path, sound.mark = paths[sound.segment], mark
-		sounded[first] = sound
+		sounded[range] = sound
 	end
-	return sounded[first]
+	return sounded[range]
 end
 
 -- What a log says of its member: {cluster_id, member_id, unused, founders} | nil, message, "io" as above
@@ -198,18 +199,6 @@ local function loads(snap_dir, snapshot)
 	return valid
 end
 
----Returns the Raft index of the newest snapshot file: 0 if there is none, and nil if the directory cannot be read.
----Like etcd, it skips a file that is empty or has a wrong checksum. Unlike starting_snapshot, it does not read the WAL.
----@param snap_dir string
----@return integer?
-function wal.newest_snapshot(snap_dir)
-	local snapshots, listed = snapshot_files(snap_dir)
-	for _, snapshot in ipairs(snapshots) do
-		if loads(snap_dir, snapshot) ~= false then return index_of(snapshot) end
-	end
-	return listed and 0 or nil
-end
-
 -- The segment from which etcd reads what comes after entry `index` -> place in names | nil: it finds none
 function wal.segment_of(names, index)
 	for i = #names, 1, -1 do
@@ -229,39 +218,62 @@ local function in_order(names, first)
 	return true
 end
 
--- Returns the index of the log's last committed snapshot, where etcd 3.7 begins, and the set of all such snapshots.
-local function committed_snapshots(sound)
-	local known, last = {}, 0
-	for _, snapshot in ipairs(sound.snapshots) do
-		if not math.ult(sound.committed or 0, index_of(snapshot)) then
-			known[snapshot], last = true, index_of(snapshot)
-		end
-	end
-	return last, known
+local function is_committed(sound, snapshot)
+	return not math.ult(sound.committed or 0, index_of(snapshot))
 end
 
--- Like snapshot_files, but only those that the WAL records, or all if it is unreadable or damaged. etcd writes the file
--- before the record, and ignores a file without one.
-local function recorded_files(files, snap_dir)
-	local snapshots, listed = snapshot_files(snap_dir)
-	local sound = snapshots[1] and read_from(files, 1)
-	if not sound or sound.why then return snapshots, listed end
-	local _, recorded = committed_snapshots(sound)
-	return tables.filter(snapshots, function(snapshot) return recorded[snapshot] end), listed
+-- Returns the index of the log's last committed snapshot, where etcd 3.7 begins.
+local function last_snapshot(sound)
+	local last = 0
+	for _, snapshot in ipairs(sound.snapshots) do
+		if is_committed(sound, snapshot) then last = index_of(snapshot) end
+	end
+	return last
+end
+
+local last_record -- where a snapshot's record was last found. A preallocated segment keeps its size while etcd appends.
+
+-- Returns whether the WAL has committed a snapshot; true if the segments in question are unreadable or damaged. etcd
+-- writes the file before the record, and ignores a file without one.
+local function is_recorded(files, snapshot)
+	local has_record = false
+	for i = wal.segment_of(files.names, index_of(snapshot)) or 1, #files.names do
+		local stat = files.stats[i]
+		local record = ("%s/%s %s %s %s"):format(files.dir, files.names[i], stat.inode, stat.size, snapshot)
+		if record == last_record then return true end
+		local sound = read_from(files, i, i)
+		if sound and sound.why then sound = read_from(files, 1, i) end -- it may only lack its header; see wal.unbegun
+		if not sound or sound.why then return true end
+		has_record = has_record or tables.contains(sound.snapshots, snapshot)
+		if has_record and is_committed(sound, snapshot) then
+			last_record = record
+			return true
+		end
+	end
+	return false
 end
 
 ---Returns the Raft index of the snapshot that etcd before 3.7 starts from: 0 if there is none, and nil if the directory
----cannot be read. An unreadable file counts as valid.
+---cannot be read. Like etcd, it skips a file that is empty or has a wrong checksum. An unreadable file counts as valid.
 ---@param files WalFiles
 ---@param snap_dir string
 ---@return integer?
 ---@return string? path
 function wal.starting_snapshot(files, snap_dir)
-	local snapshots, listed = recorded_files(files, snap_dir)
+	local snapshots, listed = snapshot_files(snap_dir)
 	for _, snapshot in ipairs(snapshots) do
-		if loads(snap_dir, snapshot) ~= false then return index_of(snapshot), ("%s/%s.snap"):format(snap_dir, snapshot) end
+		if loads(snap_dir, snapshot) ~= false and is_recorded(files, snapshot) then
+			return index_of(snapshot), ("%s/%s.snap"):format(snap_dir, snapshot)
+		end
 	end
 	return listed and 0 or nil
+end
+
+-- Returns the index of the newest recorded snapshot file, whatever its content: etcd 3.7 does not read that.
+local function newest_file(files, snap_dir)
+	for _, snapshot in ipairs((snapshot_files(snap_dir))) do
+		if is_recorded(files, snapshot) then return index_of(snapshot) end
+	end
 end
 
 local function told(sound)
@@ -303,7 +315,7 @@ function wal.damage(files, snap_dir, applied)
 	local sound = read_from(files, 1)
 	if not sound then return nil end
 	if not sound.why then
-		local last = committed_snapshots(sound)
+		local last = last_snapshot(sound)
 		local begins = not applied or has_state(snap_dir, applied, last)
 		return (not begins or flaw(files, last)) and flaw(files, wal.starting_snapshot(files, snap_dir) or 0)
 	end
@@ -388,7 +400,7 @@ end
 ---@return integer?
 function wal.ahead(files, snap_dir, applied)
 	local sound = read_from(files, 1)
-	local last = sound and not sound.why and committed_snapshots(sound) or 0
+	local last = sound and not sound.why and last_snapshot(sound) or 0
 	return not has_state(snap_dir, applied, last) and last or nil
 end
 
@@ -397,8 +409,7 @@ end
 ---@param minor integer  6 or higher
 ---@return integer?
 function wal.unreadable(files, snap_dir, minor)
-	local newest = minor > 6 and recorded_files(files, snap_dir)[1] -- etcd 3.7 does not read the file's content
-	local from = newest and index_of(newest) or wal.starting_snapshot(files, snap_dir) or 0
+	local from = (minor > 6 and newest_file or wal.starting_snapshot)(files, snap_dir) or 0
 	local sound = read_from(files, wal.segment_of(files.names, from) or 1)
 	local entry = sound and (minor == 6 and sound.v2_asked or minor > 6 and sound.v2)
 	return entry and entry > from and entry or nil

@@ -7,14 +7,14 @@ local scratch = require "spec.support.scratch"
 local wal_log = require "spec.support.wal_log"
 
 describe("missing_files", function()
-	local here, place, paths
+	local here, place, paths, log
 
 	-- Four segments of ten entries, with a snapshot in the third.
 	before_each(function()
 		here = scratch.new()
 		place = datadir.at(here:path "data")
 		assert(fs.mkdir(place.wal) and fs.mkdir(place.snap))
-		local log = wal_log.create(place.wal)
+		log = wal_log.create(place.wal)
 		log:append(wal_log.entry(1, 1, "adds the first member", 1))
 		for index = 2, 39 do
 			if index % 10 == 0 then log:cut(index) end
@@ -90,8 +90,31 @@ describe("missing_files", function()
 		assert.is_nil(find "3.7.0")
 	end)
 
-	it("reads no records of intact data", function()
-		assert.is_nil(find("3.7.0", { ["core.wal"] = {} }))
+	it("counts a snapshot file only once the WAL records it, as etcd does", function()
+		assert(os.remove(paths[1]))
+		here:write(("data/member/snap/%016x-%016x.snap"):format(1, 35), wal_log.SNAPSHOT_FILE)
+		assert.is_nil(find "3.6.1")
+		assert(os.remove(paths.snapshot))
+		assert.matches("no snapshot", (find "3.6.1"))
+		log:append(wal_log.snapshot(1, 35))
+		assert.is_nil(find "3.6.1")
+	end)
+
+	it("reads of intact data only the segment that records its snapshot, once", function()
+		local core, reads = require "core.wal", {}
+		local counting = { ["core.wal"] = setmetatable({ sound = function(segments)
+			table.insert(reads, table.concat(segments, " "))
+			return core.sound(segments)
+		end }, { __index = core }) }
+		counting["etcd.storage.wal"] = fresh("etcd.storage.wal", counting)
+		assert.is_nil(find("3.7.0", counting))
+		here:write(("data/member/snap/%016x-%016x.snap"):format(1, 35), wal_log.SNAPSHOT_FILE)
+		log:append(wal_log.snapshot(1, 35))
+		for index = 40, 42 do
+			log:append(wal_log.entry(1, index))
+			assert.is_nil(find("3.7.0", counting))
+		end
+		assert.same({ paths[3], paths[4] }, reads)
 	end)
 
 	it("finds nothing if a segment or a directory cannot be read", function()
