@@ -26,13 +26,20 @@ local task = require "util.task"
 ---@field private desired integer?  of the last inventory that showed this instance as leaving
 ---@field private voters Member[]  as of the last pass in which the cluster had quorum
 ---@field private absences table<Id, number>  by member ID, how many such passes in a row it did not work in; infinite
----  if it has responded without quorum since it last worked
+---  if its etcd was seen stopped since it last worked
 ---@field private staying Member[]  the other voters that were staying when quorum last needed the local member
 local needed_voter = {}
 needed_voter.__index = needed_voter
 
 local TIMEOUT = 30 -- seconds
 local TOLERATED_ABSENCES = 1 -- a partition may begin between two probes of one pass
+
+---A missing quorum is no such evidence: a partition can begin with an election, or in the middle of a probe.
+---@param probe Probe?
+---@return boolean
+local function is_stopped(probe)
+	return probe ~= nil and (probe.verdict == "refused" or probe.verdict == "waiting" or probe.code == "refused")
+end
 
 ---@return NeededVoter
 function needed_voter.new()
@@ -49,7 +56,7 @@ function needed_voter:observe(f)
 	for _, member in ipairs(self.voters) do
 		if f.cluster and clusters.answered(member, f.probes, "quorum") then
 			absences[member.id] = 0
-		elseif self:is_reachable(member, f) then
+		elseif is_stopped(self:probe(member, f)) then
 			absences[member.id] = math.huge
 		else
 			absences[member.id] = (self.absences[member.id] or 0) + (f.cluster and 1 or 0)
@@ -81,14 +88,22 @@ function needed_voter:describe(member, f)
 	}
 end
 
+---@private
+---@param member Member
+---@param f Facts
+---@return Probe?
+function needed_voter:probe(member, f)
+	local instance = self:instance(member)
+	return instance and f.probes[instance.id] or clusters.probe_at(f, member.peer_urls[1])
+end
+
 ---A refused connection is a response too, because it shows that the network works.
 ---@private
 ---@param member Member
 ---@param f Facts
 ---@return boolean
 function needed_voter:is_reachable(member, f)
-	local instance = self:instance(member)
-	local probe = instance and f.probes[instance.id] or clusters.probe_at(f, member.peer_urls[1])
+	local probe = self:probe(member, f)
 	return probe ~= nil and probe.verdict ~= "unknown"
 end
 
@@ -101,7 +116,8 @@ end
 function needed_voter:count_presumed(members, group, f)
 	local unreachable = {}
 	for _, member in ipairs(members) do
-		if self.absences[member.id] <= TOLERATED_ABSENCES and self:instance(member) then
+		local was_working = self.absences[member.id] <= TOLERATED_ABSENCES
+		if was_working and self:instance(member) and not self:is_reachable(member, f) then
 			table.insert(unreachable, self:describe(member, f))
 		end
 	end
