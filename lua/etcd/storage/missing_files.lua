@@ -1,9 +1,9 @@
 -- Finds the files that a running etcd would miss at its next start. It keeps them open, so it does not notice itself.
 --
--- Invariant: nothing is found in data that only etcd has changed, or that cannot be read. etcd saves a snapshot before
--- it purges the segments that precede it, and a finding counts only if the directories did not change meanwhile.
--- Of intact data, this reads the file names and the first bytes of each segment. It reads a new snapshot file once,
--- with the segment that records it.
+-- Invariant: nothing is found in data that etcd can restart on, or that cannot be read. etcd saves a snapshot before it
+-- purges the segments that precede it, and a finding counts only if the directories did not change meanwhile.
+-- Of intact data, this reads the file names and the first bytes of each segment. It reads a new snapshot file once, and
+-- searches the WAL until it has found that snapshot's record.
 -- SPDX-License-Identifier: MIT
 local core = require "core.wal"
 local fs = require "core.fs"
@@ -25,6 +25,8 @@ local REREAD_AFTER = 60 -- seconds
 ---@field overflow integer  bytes by which the last segment exceeds wal.SEGMENT_SIZE
 ---@field key string  changes with any of these
 
+local snapshot_path -- as of the last listing
+
 ---@return DataFiles?
 local function list(place)
 	local all, segments, last = wal.files(place.wal, wal.segments(fs.list(place.wal) or {})), {}, nil
@@ -33,7 +35,8 @@ local function list(place)
 		if used == nil then return nil end
 		if used then segments[#segments + 1], last = name, all.stats[i] end
 	end
-	local snapshot = wal.starting_snapshot(all, place.snap)
+	local snapshot
+	snapshot, snapshot_path = wal.starting_snapshot(all, place.snap, snapshot_path)
 	if not last or not snapshot then return nil end
 	local exists, overflow = not database.is_absent(place.database), math.max(0, last.size - wal.SEGMENT_SIZE)
 	return { segments = segments, snapshot = snapshot, database = exists, overflow = overflow,

@@ -185,18 +185,27 @@ local function index_of(snapshot)
 end
 wal.snapshot_index = index_of
 
-local verified -- the fingerprint of the last snapshot file that was valid
+local function submessage(fields, field)
+	return type(fields[field]) == "string" and protobuf.decode(fields[field]) or {}
+end
 
--- Returns whether etcd can load a snapshot file, which is {crc, data}; nil if it cannot be read.
-local function loads(snap_dir, snapshot)
-	local paths, mark = fingerprint(wal.files(snap_dir, { snapshot .. ".snap" }), 1)
-	if mark == verified then return true end
+local verified = {} -- the last snapshot file that was valid
+
+-- Returns the "TERM-INDEX" in a snapshot file, which is {crc, data}, or nil if etcd would skip the file. The name
+-- stands in if they cannot be read.
+local function identify(snap_dir, name)
+	local paths, mark = fingerprint(wal.files(snap_dir, { name .. ".snap" }), 1)
+	if mark == verified.mark then return verified.snapshot end
 	local text = fs.read(paths[1], SNAPSHOT)
-	if not text then return nil end
+	if not text then return name end
 	local fields = protobuf.decode(text)
 	local valid = fields ~= nil and type(fields[2]) == "string" and fields[2] ~= "" and fields[1] == core.sum(fields[2])
-	if valid then verified = mark end
-	return valid
+	if not valid then return nil end
+	local metadata = submessage(submessage(fields, 2), 2)
+	local term, index = metadata[3], metadata[2]
+	local snapshot = math.type(term) and math.type(index) and ("%016x-%016x"):format(term, index) or name
+	verified = { mark = mark, snapshot = snapshot }
+	return snapshot
 end
 
 -- The segment from which etcd reads what comes after entry `index` -> place in names | nil: it finds none
@@ -231,24 +240,18 @@ local function last_snapshot(sound)
 	return last
 end
 
-local last_record -- where a snapshot's record was last found. A preallocated segment keeps its size while etcd appends.
-
--- Returns whether the WAL has committed a snapshot; true if the segments in question are unreadable or damaged. etcd
--- writes the file before the record, and ignores a file without one.
+-- Returns whether the WAL has committed a snapshot; true if it is unreadable or damaged. etcd writes the file before
+-- the record, and ignores a file without one. The search begins where the record usually is, and wraps around.
 local function is_recorded(files, snapshot)
-	local has_record = false
-	for i = wal.segment_of(files.names, index_of(snapshot)) or 1, #files.names do
-		local stat = files.stats[i]
-		local record = ("%s/%s %s %s %s"):format(files.dir, files.names[i], stat.inode, stat.size, snapshot)
-		if record == last_record then return true end
+	local first, has_record, has_commit = wal.segment_of(files.names, index_of(snapshot)) or 1, false, false
+	for step = 0, #files.names - 1 do
+		local i = (first - 1 + step) % #files.names + 1
 		local sound = read_from(files, i, i)
 		if sound and sound.why then sound = read_from(files, 1, i) end -- it may only lack its header; see wal.unbegun
 		if not sound or sound.why then return true end
 		has_record = has_record or tables.contains(sound.snapshots, snapshot)
-		if has_record and is_committed(sound, snapshot) then
-			last_record = record
-			return true
-		end
+		has_commit = has_commit or is_committed(sound, snapshot)
+		if has_record and has_commit then return true end
 	end
 	return false
 end
@@ -257,14 +260,14 @@ end
 ---cannot be read. Like etcd, it skips a file that is empty or has a wrong checksum. An unreadable file counts as valid.
 ---@param files WalFiles
 ---@param snap_dir string
+---@param recorded string?  the path from an earlier call, whose record is not looked up again
 ---@return integer?
 ---@return string? path
-function wal.starting_snapshot(files, snap_dir)
-	local snapshots, listed = snapshot_files(snap_dir)
-	for _, snapshot in ipairs(snapshots) do
-		if loads(snap_dir, snapshot) ~= false and is_recorded(files, snapshot) then
-			return index_of(snapshot), ("%s/%s.snap"):format(snap_dir, snapshot)
-		end
+function wal.starting_snapshot(files, snap_dir, recorded)
+	local names, listed = snapshot_files(snap_dir)
+	for _, name in ipairs(names) do
+		local snapshot, path = identify(snap_dir, name), ("%s/%s.snap"):format(snap_dir, name)
+		if snapshot and (path == recorded or is_recorded(files, snapshot)) then return index_of(snapshot), path end
 	end
 	return listed and 0 or nil
 end

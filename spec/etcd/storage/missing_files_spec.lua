@@ -1,5 +1,6 @@
 -- Which deleted files count as missing. integration/incidents/missing_files_spec.lua compares that with real etcd.
 -- SPDX-License-Identifier: MIT
+local core = require "core.wal"
 local datadir = require "etcd.storage.datadir"
 local fresh = require "spec.support.fresh"
 local fs = require "core.fs"
@@ -100,19 +101,34 @@ describe("missing_files", function()
 		assert.is_nil(find "3.6.1")
 	end)
 
+	it("finds a record from before the snapshot's own segment, which a follower that was killed can have", function()
+		log:append(wal_log.snapshot(1, 45))
+		log:cut(40):append(wal_log.entry(1, 45), wal_log.commit(45))
+		assert(os.rename(paths.snapshot, ("%s/%016x-%016x.snap"):format(place.snap, 1, 45)) and os.remove(paths[1]))
+		assert.is_nil(find "3.6.1")
+	end)
+
+	it("knows a renamed snapshot file by its content, as etcd does", function()
+		local snapshot = wal_log.message(1, "members", 2, wal_log.message(2, 25, 3, 1))
+		assert(os.remove(paths.snapshot) and os.remove(paths[1]))
+		here:write(("data/member/snap/%016x-%016x.snap"):format(7, 7), wal_log.message(1, core.sum(snapshot), 2, snapshot))
+		assert.is_nil(find "3.6.1")
+	end)
+
 	it("reads of intact data only the segment that records its snapshot, once", function()
-		local core, reads = require "core.wal", {}
+		local reads = {}
 		local counting = { ["core.wal"] = setmetatable({ sound = function(segments)
 			table.insert(reads, table.concat(segments, " "))
 			return core.sound(segments)
 		end }, { __index = core }) }
 		counting["etcd.storage.wal"] = fresh("etcd.storage.wal", counting)
-		assert.is_nil(find("3.7.0", counting))
+		local missing_files = fresh("etcd.storage.missing_files", counting)
+		assert.is_nil(missing_files.find(place, "3.7.0"))
 		here:write(("data/member/snap/%016x-%016x.snap"):format(1, 35), wal_log.SNAPSHOT_FILE)
 		log:append(wal_log.snapshot(1, 35))
 		for index = 40, 42 do
 			log:append(wal_log.entry(1, index))
-			assert.is_nil(find("3.7.0", counting))
+			assert.is_nil(missing_files.find(place, "3.7.0"))
 		end
 		assert.same({ paths[3], paths[4] }, reads)
 	end)

@@ -8,6 +8,7 @@ local fs = require "core.fs"
 local missing_files = require "etcd.storage.missing_files"
 local proc = require "core.proc"
 local task = require "core.task"
+local wal_log = require "spec.support.wal_log"
 local world = require "spec.integration.world"
 
 local function start(w, version, snapshot_count)
@@ -27,7 +28,8 @@ end
 local CLEAN_UPS = {
 	"rm $1 $2", ": >$1", "rm $1 snap/*.snap", "rm $2", "rm $1 $2 $3", "rm $1 $2 $3 snap/*.snap", "rm $1 $2 $4",
 	"rm $1 $2 && : >$4", "rm $1 $2 snap/db", "rm $1 && truncate -s 0 snap/*.snap",
-	'rm $1 && set snap/*.snap && mv $1 "snap/00000000000000ff-${1#*-}"', -- a file that the WAL does not record
+	'rm $1 && set snap/*.snap && mv $1 "snap/00000000000000ff-${1#*-}"',
+	'rm $1 && set snap/*.snap && rm $1 && mv snap/unrecorded "snap/00000000000000ff-${1#*-}"',
 }
 
 describe("the check for missing files", function()
@@ -57,6 +59,7 @@ describe("the check for missing files", function()
 			while not damage.files(place.wal, "wal")[4] do assert(damage.pad_wal(w:client "a")) end
 			for i = 1, 30 do w:must_put("a", "last", tostring(i)) end
 			w:stop "a"
+			assert(fs.write(place.snap .. "/unrecorded", wal_log.SNAPSHOT_FILE))
 			assert(os.rename(place.path .. "/member", w.root .. "/original"))
 			for _, script in ipairs(CLEAN_UPS) do
 				execute { "cp", "-a", w.root .. "/original", place.path .. "/member" }
