@@ -26,7 +26,7 @@ local task = require "util.task"
 ---@field private desired integer?  of the last inventory that showed this instance as leaving
 ---@field private voters Member[]  as of the last pass in which the cluster had quorum
 ---@field private absences table<Id, number>  by member ID, how many such passes in a row it did not work in; infinite
----  if its etcd was seen stopped since it last worked
+---  if it was never seen to work, or its etcd was seen stopped since
 ---@field private staying Member[]  the other voters that were staying when quorum last needed the local member
 local needed_voter = {}
 needed_voter.__index = needed_voter
@@ -38,7 +38,8 @@ local TOLERATED_ABSENCES = 1 -- a partition may begin between two probes of one 
 ---@param probe Probe?
 ---@return boolean
 local function is_stopped(probe)
-	return probe ~= nil and (probe.verdict == "refused" or probe.verdict == "waiting" or probe.code == "refused")
+	return probe ~= nil and (probe.verdict == "refused" or probe.verdict == "waiting"
+		or probe.peer_connect_error == "refused" or probe.client_connect_error == "refused")
 end
 
 ---@return NeededVoter
@@ -59,7 +60,7 @@ function needed_voter:observe(f)
 		elseif is_stopped(self:probe(member, f)) then
 			absences[member.id] = math.huge
 		else
-			absences[member.id] = (self.absences[member.id] or 0) + (f.cluster and 1 or 0)
+			absences[member.id] = (self.absences[member.id] or math.huge) + (f.cluster and 1 or 0)
 		end
 	end
 	self.absences = absences

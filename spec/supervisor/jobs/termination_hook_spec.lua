@@ -74,7 +74,7 @@ local function draining(group, desired, first)
 		liveness.match(f.inventory, f.cluster)
 		for name, verdict in pairs(group.verdicts) do
 			local probe = build.etcd(name, verdict, members)
-			probe.code = group.code
+			probe.peer_connect_error, probe.client_connect_error = table.unpack(group.errors or {})
 			f.probes[is_listed and "i-" .. name or probe.peer_url] = probe
 		end
 		for name in working:gmatch "." do f.probes["i-" .. name] = build.etcd(name, f.cluster and "quorum" or "no-quorum", members) end
@@ -235,20 +235,30 @@ describe("the termination hook of a voter that has lost quorum", function()
 		end)
 	end
 
+	it("is held if its supervisor has never seen another voter work", function()
+		local group = new_group { capacity = 3, source = "aws.tags" }
+		local pass = draining(group, nil, "a")
+		pass("ab", true)
+		group.lifecycle = "Terminating:Wait"
+		for _ = 1, 2 do pass("a", true) end
+		assert.equal("Terminating:Wait", group.lifecycle)
+	end)
+
 	it("is held after a cut if another voter's etcd had stopped, but not after an election or a timeout", function()
 		local signs = {
-			{ "refused", has_stopped = true }, { "waiting", has_stopped = true }, { "unknown", "refused", has_stopped = true },
-			{ "no-quorum" }, { "unknown", "timeout" },
+			{ "refused", has_stopped = true }, { "waiting", has_stopped = true },
+			{ "unknown", { "refused", "timeout" }, has_stopped = true }, { "unknown", { "timeout", "refused" }, has_stopped = true },
+			{ "no-quorum" }, { "unknown", { "timeout", "timeout" } },
 		}
 		for seed = SEED or 1, SEED or SEEDS do
 			math.randomseed(seed)
 			local group = new_group { capacity = 3, source = "aws.tags" }
 			local pass, sign = draining(group), signs[math.random(#signs)]
-			group.verdicts, group.code = { c = sign[1] }, sign[2]
+			group.verdicts, group.errors = { c = sign[1] }, sign[2]
 			pass(math.random(2) == 1 and "a" or "ab", math.random(3) > 1)
 			for _ = 1, math.random(0, 2) do pass("a", true) end
 			local has_returned = math.random(4) == 1
-			group.verdicts, group.code = { b = "unknown", c = "unknown" }, "timeout"
+			group.verdicts, group.errors = { b = "unknown", c = "unknown" }, nil
 			if has_returned then pass("abc", true) end
 			group.lifecycle = "Terminating:Wait"
 			for _ = 1, 2 do pass("a", true) end
