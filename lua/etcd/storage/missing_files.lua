@@ -3,7 +3,7 @@
 -- Invariant: nothing is found in data that etcd can restart on, or that cannot be read. etcd saves a snapshot before it
 -- purges the segments that precede it, and a finding counts only if the directories did not change meanwhile.
 -- Of intact data, this reads the file names and the first bytes of each segment. It reads a new snapshot file once, and
--- searches the WAL until it has found that snapshot's record.
+-- searches the WAL for that snapshot's record, again whenever the set of segments changes.
 -- SPDX-License-Identifier: MIT
 local core = require "core.wal"
 local fs = require "core.fs"
@@ -25,7 +25,7 @@ local REREAD_AFTER = 60 -- seconds
 ---@field overflow integer  bytes by which the last segment exceeds wal.SEGMENT_SIZE
 ---@field key string  changes with any of these
 
-local snapshot_path -- as of the last listing
+local recorded_in = {} -- the path of the last starting snapshot, by the segments that held its record
 
 ---@return DataFiles?
 local function list(place)
@@ -35,12 +35,13 @@ local function list(place)
 		if used == nil then return nil end
 		if used then segments[#segments + 1], last = name, all.stats[i] end
 	end
-	local snapshot
-	snapshot, snapshot_path = wal.starting_snapshot(all, place.snap, snapshot_path)
+	local names = table.concat(segments)
+	local snapshot, path = wal.starting_snapshot(all, place.snap, recorded_in[names])
+	recorded_in = { [names] = path }
 	if not last or not snapshot then return nil end
 	local exists, overflow = not database.is_absent(place.database), math.max(0, last.size - wal.SEGMENT_SIZE)
 	return { segments = segments, snapshot = snapshot, database = exists, overflow = overflow,
-		key = ("%s %s %d %s %d"):format(place.wal, table.concat(segments), snapshot, exists, overflow) }
+		key = ("%s %s %d %s %d"):format(place.wal, names, snapshot, exists, overflow) }
 end
 
 -- Returns the index of the WAL's last snapshot record: 0 if it has none, and nil if that cannot be read. etcd 3.7

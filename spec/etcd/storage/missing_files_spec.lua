@@ -105,7 +105,10 @@ describe("missing_files", function()
 		log:append(wal_log.snapshot(1, 45))
 		log:cut(40):append(wal_log.entry(1, 45), wal_log.commit(45))
 		assert(os.rename(paths.snapshot, ("%s/%016x-%016x.snap"):format(place.snap, 1, 45)) and os.remove(paths[1]))
-		assert.is_nil(find "3.6.1")
+		local missing_files = fresh("etcd.storage.missing_files", {})
+		assert.is_nil(missing_files.find(place, "3.6.1"))
+		for i = 2, 4 do assert(os.remove(paths[i])) end
+		assert.matches("no snapshot", (missing_files.find(place, "3.6.1")))
 	end)
 
 	it("knows a renamed snapshot file by its content, as etcd does", function()
