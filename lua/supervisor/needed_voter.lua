@@ -38,7 +38,7 @@ local TOLERATED_ABSENCES = 1 -- a partition may begin between two probes of one 
 ---@param probe Probe?
 ---@return boolean
 local function is_stopped(probe)
-	return probe ~= nil and (probe.verdict == "refused" or probe.verdict == "waiting"
+	return probe ~= nil and (probe.verdict == "refused" or probe.verdict == "waiting" or probe.incomplete ~= nil
 		or probe.peer_connect_error == "refused" or probe.client_connect_error == "refused")
 end
 

@@ -74,7 +74,7 @@ local function draining(group, desired, first)
 		liveness.match(f.inventory, f.cluster)
 		for name, verdict in pairs(group.verdicts) do
 			local probe = build.etcd(name, verdict, members)
-			probe.peer_connect_error, probe.client_connect_error = table.unpack(group.errors or {})
+			for key, value in pairs(group.details or {}) do probe[key] = value end
 			f.probes[is_listed and "i-" .. name or probe.peer_url] = probe
 		end
 		for name in working:gmatch "." do f.probes["i-" .. name] = build.etcd(name, f.cluster and "quorum" or "no-quorum", members) end
@@ -247,18 +247,20 @@ describe("the termination hook of a voter that has lost quorum", function()
 	it("is held after a cut if another voter's etcd had stopped, but not after an election or a timeout", function()
 		local signs = {
 			{ "refused", has_stopped = true }, { "waiting", has_stopped = true },
-			{ "unknown", { "refused", "timeout" }, has_stopped = true }, { "unknown", { "timeout", "refused" }, has_stopped = true },
-			{ "no-quorum" }, { "unknown", { "timeout", "timeout" } },
+			{ "unknown", { peer_connect_error = "refused", client_connect_error = "timeout" }, has_stopped = true },
+			{ "unknown", { client_connect_error = "refused" }, has_stopped = true },
+			{ "unknown", { incomplete = {}, client_connect_error = "timeout" }, has_stopped = true },
+			{ "no-quorum" }, { "unknown", { peer_connect_error = "timeout", client_connect_error = "timeout" } },
 		}
 		for seed = SEED or 1, SEED or SEEDS do
 			math.randomseed(seed)
 			local group = new_group { capacity = 3, source = "aws.tags" }
 			local pass, sign = draining(group), signs[math.random(#signs)]
-			group.verdicts, group.errors = { c = sign[1] }, sign[2]
+			group.verdicts, group.details = { c = sign[1] }, sign[2]
 			pass(math.random(2) == 1 and "a" or "ab", math.random(3) > 1)
 			for _ = 1, math.random(0, 2) do pass("a", true) end
 			local has_returned = math.random(4) == 1
-			group.verdicts, group.errors = { b = "unknown", c = "unknown" }, nil
+			group.verdicts, group.details = { b = "unknown", c = "unknown" }, nil
 			if has_returned then pass("abc", true) end
 			group.lifecycle = "Terminating:Wait"
 			for _ = 1, 2 do pass("a", true) end
