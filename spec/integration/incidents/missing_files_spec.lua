@@ -29,7 +29,7 @@ local CLEAN_UPS = {
 	"rm $1 $2", ": >$1", "rm $1 snap/*.snap", "rm $2", "rm $1 $2 $3", "rm $1 $2 $3 snap/*.snap", "rm $1 $2 $4",
 	"rm $1 $2 && : >$4", "rm $1 $2 snap/db", "rm $1 && truncate -s 0 snap/*.snap",
 	'rm $1 && set snap/*.snap && mv $1 "snap/00000000000000ff-${1#*-}"',
-	'rm $1 && set snap/*.snap && rm $1 && mv snap/unrecorded "snap/00000000000000ff-${1#*-}"',
+	'rm $1 && set snap/*.snap && rm $1 && mv snap/unrecorded "snap/00000000000000fe-${1#*-}"',
 }
 
 describe("the check for missing files", function()
