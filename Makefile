@@ -21,7 +21,9 @@ WARNINGS = -Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wmissing-pro
            -Wwrite-strings -Wundef -Wvla
 HARDEN   = -fstack-protector-strong -D_FORTIFY_SOURCE=2 -Wformat -Werror=format-security
 DEFINES  =
-OWN_CFLAGS  = -std=c11 -D_GNU_SOURCE -DVERSION='"$(BUILT_VERSION)"' $(DEFINES) $(WARNINGS) $(HARDEN) \
+# Debian 12's compilers know C23 by its draft name, and only in part.
+C_STD   := $(or $(call first_found,c23,$(CC) -std=$$name -E -x c /dev/null),c2x)
+OWN_CFLAGS  = -std=$(C_STD) -D_GNU_SOURCE -DVERSION='"$(BUILT_VERSION)"' $(DEFINES) $(WARNINGS) $(HARDEN) \
               -fPIE -MMD -MP -Isrc $(PKG_CFLAGS)
 OWN_LDFLAGS = -pie -Wl,-z,relro -Wl,-z,now -Wl,--as-needed
 # AddressSanitizer defines crypt() itself, so --as-needed would drop the library that it calls.

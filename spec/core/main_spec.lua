@@ -94,7 +94,7 @@ describe("the binary", function()
 	-- What `etcd-bootstrap help` says, and in which form it loads lua/cli/main.lua, with otherlua.c compiled so.
 	local function help_beside(defined)
 		local library = directory .. "/otherlua.so"
-		assert(os.execute(("cc -std=c11 -D_GNU_SOURCE -shared -fPIC %s -o %s spec/core/otherlua.c $(pkg-config --cflags lua5.4)")
+		assert(os.execute(("cc -std=c2x -D_GNU_SOURCE -shared -fPIC %s -o %s spec/core/otherlua.c $(pkg-config --cflags lua5.4)")
 			:format(defined, library)))
 		local r = assert(proc.run { binary, "help",
 			env = { LD_PRELOAD = library, ASAN_OPTIONS = "verify_asan_link_order=0:detect_leaks=0" } })

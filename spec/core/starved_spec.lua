@@ -15,7 +15,7 @@ describe("without memory", function()
 		program = directory .. "/starved"
 		local asan = (os.getenv "BUILD" or "build") .. "/asan"
 		local _, inputs = assert(sh("make -s BUILD=%s --eval 'inputs: ; @echo $(PKG_CFLAGS) $(OBJECTS) $(LDLIBS)' inputs", asan))
-		assert(sh("${CC:-cc} -std=c11 -g -O1 -fsanitize=address,undefined -Wl,--wrap=luaL_newstate -o %s spec/core/starved.c %s",
+		assert(sh("${CC:-cc} -std=c2x -g -O1 -fsanitize=address,undefined -Wl,--wrap=luaL_newstate -o %s spec/core/starved.c %s",
 			program, inputs:match "([^\n]*)\n$"))
 	end)
 	teardown(function() listener.forget(directory) end)

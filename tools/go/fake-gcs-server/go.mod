@@ -1,6 +1,6 @@
 module etcd-bootstrap/tools/go/fake-gcs-server
 
-go 1.26.0
+go 1.27
 
 tool github.com/fsouza/fake-gcs-server
 

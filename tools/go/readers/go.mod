@@ -1,12 +1,12 @@
 module etcd-bootstrap/tools/go/readers
 
-go 1.26.0
+go 1.27
 
 tool etcd-bootstrap/tools/go/readers
 
 require (
-	github.com/containers/podman/v5 v5.4.2
-	github.com/docker/cli v28.2.2+incompatible
+	github.com/containers/podman/v5 v5.8.2
+	github.com/docker/cli v29.10.2+incompatible
 	sigs.k8s.io/yaml v1.6.0
 )
 

@@ -1,10 +1,10 @@
 module etcd-bootstrap/tools/go/vcsim
 
-go 1.26
+go 1.27
 
 tool etcd-bootstrap/tools/go/vcsim
 
-require github.com/vmware/govmomi v0.56.0
+require github.com/vmware/govmomi v0.56.2
 
 require (
 	github.com/google/uuid v1.6.0 // indirect
