@@ -114,7 +114,7 @@ return {
 	{
 		name = "stores",
 		about = "backup stores on MinIO, Azurite and fake-gcs-server",
-		needs = { deps = { "node" }, go = { "etcdutl", "fake-gcs-server" }, conda = { "minio" }, node = { "azurite" } },
+		needs = { go = { "etcdutl", "fake-gcs-server" }, conda = { "minio", "node" }, node = { "azurite" } },
 		sources = { "lua/stores/", "lua/cloud/aws/", "lua/cloud/rest/" },
 		specs = { "integration/backup/stores" },
 	},

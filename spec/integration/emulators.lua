@@ -43,7 +43,7 @@ function emulators.azure(w)
 	local server = start(w, "azurite", "tools/node/install", function(address, cert, key)
 		return { CACHE .. "/node/azurite/node_modules/.bin/azurite-blob", "--disableTelemetry", "--silent", "--location", w.root,
 			"--blobHost", address, "--blobPort", PORT, "--cert", cert, "--key", key, "--oauth", "basic",
-			env = { AZURITE_ACCOUNTS = "etcdaccount:" .. crypto.base64(secret) } }
+			env = { PATH = CACHE .. "/conda/node/bin", AZURITE_ACCOUNTS = "etcdaccount:" .. crypto.base64(secret) } }
 	end)
 	local signature = crypto.hmac(secret, ("etcdaccount\nrwdlc\nb\nco\n\n%s\n\n\n2019-12-12\n"):format(expiry))
 	server.key = crypto.base64(secret)
