@@ -1,6 +1,7 @@
 -- The guides' limit of one eviction an hour, and their start script, on real etcd.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
+local check = require "util.check"
 local cluster = require "spec.integration.cluster"
 local pki = require "spec.integration.pki"
 local proc = require "core.proc"
@@ -78,11 +79,13 @@ describe("the eviction guide's limit", function()
 		local first = w:beside("a", "evict", { "--record", recording, policy = after(0, with_login) })
 		first:says "the next eviction is allowed at"
 		assert.equal(1, select(2, first:log():gsub("removed member", "")), first:log())
-		-- Once this one has recorded its approval, either of the two may remove that member.
+		-- Once this one has recorded its approval, either of the two may remove that member, or both at once.
 		local second = w:beside("b", "evict", { policy = after(70, with_login) })
 		assert.equal(0, second:exit(), second:log())
 		assert.equal(0, first:exit(), first:log())
-		assert.equal(2, select(2, (first:log() .. second:log()):gsub("removed member", "")), first:log() .. second:log())
+		local logs, removed = first:log() .. second:log(), {}
+		for id in logs:gmatch "removed member (%x+)" do removed[id] = true end
+		assert.equal(2, #check.sorted(removed), logs)
 
 		local recorded = assert(proc.run { "find", recording, "-type", "f", "-exec", "cat", "{}", "+", timeout = 60 }).stdout
 		assert.matches("/v3/auth/authenticate", recorded, 1, true)
