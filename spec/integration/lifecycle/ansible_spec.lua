@@ -89,7 +89,7 @@ describe("the Ansible role", function()
 		control:verify(hosts)
 
 		control:template "{{1,2},{3}}"
-		control:play("", 2)
+		assert.matches("Cannot render the template own.lua.j2: line %d+: unexpected '}'", control:play("", 2))
 		control:template 'ETCD_QUOTA_BACKEND_BYTES = "8192",' -- the supervisor keeps the previous quota
 		assert.same({ "etcd1" }, control:stopped_by(hosts, function()
 			assert.matches("started without these changes: [^\n]*ETCD_QUOTA_BACKEND_BYTES", control:play("", 2))

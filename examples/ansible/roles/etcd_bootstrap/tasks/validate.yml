@@ -52,9 +52,7 @@
     msg: etcd.service is running on this host. To keep its cluster, first follow docs/guides/adoption.md.
   when: etcd_bootstrap_host.runs_other_etcd
 
-# Before 2.19, Ansible prints a whole template that has a syntax error, and a user's may hold credentials.
 - name: Require a valid Jinja template that reads {{ etcd_bootstrap_nodes_file }}
-  ansible.builtin.fail:
-    msg: The template must have discover = static { file = "{{ etcd_bootstrap_nodes_file }}" }.
-  when: etcd_bootstrap_nodes_file not in lookup('ansible.builtin.template', etcd_bootstrap_template)
-  no_log: "{{ ansible_version.full is version('2.19', '<') and etcd_bootstrap_template != 'default.lua.j2' }}"
+  ansible.legacy.etcd_bootstrap_check_template: # noqa: fqcn[canonical]
+    src: "{{ etcd_bootstrap_template }}"
+    nodes_file: "{{ etcd_bootstrap_nodes_file }}"
