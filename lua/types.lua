@@ -49,7 +49,7 @@
 ---@field deadline number     clock at which the run ends
 ---@field acts boolean?       set while this node bootstraps, joins or starts; without it a provider must change nothing
 ---@field address string?     the IP address that this node's etcd last had, if a local interface still has it
----@field part boolean?       the list is a part of another, so that this machine need not be in it: inventory { self = false }
+---@field part boolean?       this machine need not be in the list, which is a part of another or is read on any host: inventory { self = false }
 ---@field standby boolean?    this node never joins; `inventory.own` then lets it be missing from the list
 
 ---@class Member

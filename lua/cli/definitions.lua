@@ -100,7 +100,8 @@ definitions.commands = {
 		name = "status", summary = "show members, instances, and DNS or load balancer entries",
 		description = "Lists each member's role, health, version, database size, alarms and Raft lag (entries "
 			.. "behind the leader). Exits with status 0 if this node's cluster has quorum, 3 if not, "
-			.. "5 on split brain, and 1 if it cannot discover any node or read etcd's credentials.",
+			.. "5 on split brain, and 1 if it cannot discover any node or read etcd's credentials. It also works on a host that "
+			.. "is not listed, unless that has a state directory.",
 		policy = "load", reports = true, options = "json timeout record replay trace",
 		example = "status --json",
 	},
@@ -123,7 +124,8 @@ definitions.commands = {
 	{
 		name = "endpoints", summary = "print the client URLs, or settings for etcdctl or kubeadm",
 		description = "Prints the DNS name that the policy key `register` publishes, if any. Otherwise it prints the voting "
-			.. "members, or the provider's instances if no member responds.",
+			.. "members, also on a host that is not listed. If it cannot ask the cluster, or cannot tell which one is meant, "
+			.. "it warns and prints the provider's instances. On a listed node, it exits with status 5 on split brain.",
 		policy = "load", options = "format timeout",
 		example = "endpoints --format kubeadm",
 	},
@@ -387,9 +389,10 @@ definitions.options = {
 		help = "the zones over which the simulated nodes are spread; the default is `a`" },
 	{ name = "within", value = "DURATION", parse = values.duration,
 		help = "how long the cluster may take to heal after the last fault; the default is 24h" },
-	{ name = "format", value = "FORMAT", choices = list("urls", "env", "kubeadm"), explains_choices = true,
-		help = "`urls` prints the URLs, separated by commas (the default); `env` prints the `ETCDCTL_*` variables for "
-			.. "this node; `kubeadm` prints the `etcd.external` block of a ClusterConfiguration" },
+	{ name = "format", value = "FORMAT", choices = list("urls", "hosts", "env", "kubeadm"), explains_choices = true,
+		help = "`urls` prints the URLs, separated by commas (the default); `hosts` prints them as `HOST:PORT` pairs; "
+			.. "`env` prints the `ETCDCTL_*` variables for this node; "
+			.. "`kubeadm` prints the `etcd.external` block of a ClusterConfiguration" },
 	{ name = "for", value = "USE", choices = list "kubernetes", explains_choices = true,
 		help = "`kubernetes` prints a policy for the etcd of a Kubernetes control plane" },
 	{ name = "lifetime", value = "DURATION", parse = values.lifetime,

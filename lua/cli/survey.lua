@@ -33,8 +33,11 @@ local function blame_credentials(f, unreadable)
 end
 
 local function inspect_host(run, f, unreadable)
-	f.supervisor, unreadable = supervisor.read(run), blame_credentials(f, unreadable)
+	local on_node = not clusters.is_unlisted_host(f)
+	f.supervisor, unreadable = on_node and supervisor.read(run) or nil, blame_credentials(f, unreadable)
 	if not unreadable then operation_lock.observe(run, f) end
+	f.host = { unreadable = unreadable }
+	if not on_node then return end
 	local down = not (f.me.running or f.data_dir.locked or (f.supervisor or {}).running)
 	f.host = host.inspect { policy = run.policy, facts = f, state = run.state, supervisor = f.supervisor,
 		unreadable = unreadable, unit = down and unit.failed(run.policy) or nil }
@@ -42,15 +45,16 @@ end
 
 ---@param policy Policy
 ---@param options cli.Options
----@param mode {await_election: boolean?, policy_error: string?, client: boolean?}  the first probes again during a
----possible election; for the last, see Purpose
+---@param mode {await_election: boolean?, policy_error: string?, client: boolean?, anywhere: boolean?}  the first probes
+---again during a possible election; for the last two, see Purpose
 ---@return Run, SurveyFacts, table[] registrations, integer status
 return function(policy, options, mode)
 	local unreadable = not options.replayed and permissions.unreadable_credentials(policy.etcd) or nil
-	local run = runs.command(policy, options,
-		{ extension = auto_restore, reports_tls = unreadable ~= nil, reports_expiry = true, client = mode.client })
+	local run = runs.command(policy, options, { extension = auto_restore, reports_tls = unreadable ~= nil,
+		reports_expiry = true, client = mode.client, anywhere = mode.anywhere })
 	local f = mode.await_election and observe.after_election(run) or observe.look(run)
 	---@cast f SurveyFacts
+	runs.warn_on_node(run, f)
 	f.policy_error = mode.policy_error
 	if f.policy_error then f.marker_unknown = "the policy is invalid" end
 	if not options.replayed then inspect_host(run, f, unreadable) end
@@ -64,7 +68,7 @@ return function(policy, options, mode)
 		or exit.TIMEOUT
 	for _, probe in pairs(f.probes) do status = probe.data_set and exit.SPLIT_BRAIN or status end
 	if f.host and f.host.unreadable then status = exit.FAILED end
-	if not f.inventory and next(f.probes) == nil then
+	if not clusters.myself(f.inventory) and next(f.probes) == nil then
 		status = exit.failed(f.inventory_why
 			or "no etcd nodes were discovered; check that the policy key discover selects this cluster's nodes")
 	end

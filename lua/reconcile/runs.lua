@@ -2,6 +2,7 @@
 -- passes of one command, or of one state of the supervisor, share. It must be closed.
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
+local clusters = require "facts.clusters"
 local datadir = require "etcd.storage.datadir"
 local http = require "core.http"
 local log = require "core.log"
@@ -126,6 +127,7 @@ end
 ---@class Purpose  How a command differs from one that only reads.
 ---@field records boolean?  it may record that its cluster was replaced, although it holds no lock
 ---@field client boolean?  it neither joins nor evicts, and may run where the data directory is not visible
+---@field anywhere boolean?  it also runs on a host that is not listed; see runs.warn_on_node
 ---@field accepts (fun(id: Id): boolean)?  whether a client uses a cluster that may be a neighbour's; by default it does
 ---@field reissues boolean?  it may replace an order, so the facts show none
 ---@field restores boolean?  it is an operator's restore, which does not wait for the data of the node's last start
@@ -146,8 +148,16 @@ function runs.command(policy, options, purpose)
 	run.issues, run.thorough, run.reports_tls = not state.readonly, not purpose.quick, purpose.reports_tls
 	run.extension, run.records, run.reissues = purpose.extension, purpose.records, purpose.reissues
 	run.reports_expiry, run.client, run.accepts = purpose.reports_expiry, purpose.client, purpose.accepts
-	run.restores = purpose.restores
-	return run, runs.warn(run)
+	run.restores, run.anywhere = purpose.restores, purpose.anywhere
+	return run, not run.anywhere and runs.warn(run) or nil
+end
+
+---Logs the warnings of a command with the purpose `anywhere`, unless its pass has shown that this host is not listed.
+---Such a host starts no etcd, and needs none of a node's files.
+---@param run Run
+---@param f Facts
+function runs.warn_on_node(run, f)
+	if run.anywhere and not clusters.is_unlisted_host(f) then runs.warn(run) end
 end
 
 ---@class Run.Booting

@@ -321,7 +321,11 @@ function inventory.make(t)
 	local unlisted = standby.take_unlisted(made.self)
 	made.instances, why = inventory.instances(made.instances, made.self or nil)
 	if not made.instances then return bad("%s", why) end
-	if unlisted then made.self = include_standby(made.instances, made.self) end
+	if standby.is_no_node() then
+		made.self = check_self(made.self, made.instances) or false
+	elseif unlisted then
+		made.self = include_standby(made.instances, made.self)
+	end
 	local code
 	made.self, why, code = check_self(made.self, made.instances, made.source)
 	-- An empty list is more likely a wrong answer than one without this machine.

@@ -39,7 +39,7 @@ end
 -- The values of `self` that inventory.own has returned to a standby. They are plain IDs, which cannot carry that fact.
 local unlisted, discoveries = {}, 0
 local BY_ADDRESS = {} -- stands for nil
-local ANY = {}
+local ANY, NONE = {}, {}
 
 ---@return any
 local function key_of(self)
@@ -64,11 +64,18 @@ function standby.take_unlisted(self)
 	return allowed
 end
 
----Begins a call of a standby's provider, which ends when the result is closed.
----@param options {any_self: boolean}?  also if the provider does not use inventory.own
+---Returns whether an inventory that lacks the node has no `self`, instead of an entry for a standby.
+---@return boolean
+function standby.is_no_node()
+	return unlisted[NONE] == true
+end
+
+---Begins a call of a provider for a host that need not be listed, which ends when the result is closed.
+---@param options {any_self: boolean?, no_node: boolean?}?  any_self: also if the provider does not use inventory.own;
+---no_node: see standby.is_no_node
 ---@return table
 function standby.discovery(options)
-	unlisted[ANY] = options and options.any_self
+	unlisted[ANY], unlisted[NONE] = options and options.any_self, options and options.no_node
 	discoveries = discoveries + 1
 	return setmetatable({}, { __close = function()
 		discoveries = discoveries - 1

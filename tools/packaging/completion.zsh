@@ -71,7 +71,7 @@ _etcd-bootstrap() {
 	*,--nodes,*) offers='' kind='' ;;
 	*,--zones,*) offers='' kind='' ;;
 	*,--within,*) offers='' kind='' ;;
-	*,--format,*) offers='urls env kubeadm' kind='' ;;
+	*,--format,*) offers='urls hosts env kubeadm' kind='' ;;
 	*,--for,*) offers='kubernetes' kind='' ;;
 	*,--lifetime,*) offers='' kind='' ;;
 	*,--set,*) offers='' kind='' ;;

@@ -1,25 +1,19 @@
--- The `endpoints` command: prints the client URLs, alone or as settings for etcdctl or kubeadm.
+-- The `endpoints` command: prints the client URLs, their hosts and ports, or settings for etcdctl or kubeadm.
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
 local check = require "util.check"
 local clusters = require "facts.clusters"
 local crypto = require "core.crypto"
+local discovery = require "reconcile.observe.discovery"
 local exit = require "reconcile.exit"
 local fs = require "core.fs"
-local guarded = require "util.guarded"
-local identity = require "facts.identity"
-local inventory = require "sdk.inventory"
 local log = require "core.log"
-local multihomed = require "reconcile.observe.multihomed"
 local net = require "core.net"
 local observe = require "reconcile.observe.observe"
 local paths = require "util.paths"
 local registered_names = require "util.registered_names"
 local runs = require "reconcile.runs"
-local task = require "core.task"
 local template = require "sdk.template"
-
-local PROVIDER_TIMEOUT = 10 -- seconds
 
 -- Where kubeadm keeps these files when it runs etcd itself.
 local KUBEADM_FILES = [[
@@ -33,6 +27,12 @@ local formats = {}
 
 function formats.urls(urls)
 	return table.concat(urls, ",") .. "\n"
+end
+
+function formats.hosts(urls)
+	local hosts = {}
+	for _, url in ipairs(urls) do hosts[url:match "^%a+://([^/]*)"] = true end
+	return table.concat(check.sorted(hosts), ",") .. "\n"
 end
 
 function formats.env(urls, etcd)
@@ -67,57 +67,78 @@ local function warn_if_uncovered(etcd, name)
 	end
 end
 
--- (waits) Lists the instances, also from a host that is not one of them, such as a control plane node.
-local function list_instances(policy)
-	local function read(listing)
-		if type(listing) ~= "table" then return inventory.read(listing) end
-		return inventory.make { instances = listing.instances, self = listing.self or false, source = listing.source }
+-- Returns the cluster that is meant, or nil and why that is unknown. A host that is not listed has no data to tell two
+-- clusters apart, and the one with quorum may be a neighbour's at an outdated address.
+---@return Cluster?, string?
+local function intended_cluster(f)
+	local own = clusters.own(f)
+	if own and not (f.clusters[2] and clusters.is_unlisted_host(f)) then return own end
+	if not f.clusters[1] then
+		local obstacle = clusters.obstacle(f)
+		return nil, obstacle and "the cluster cannot be asked: " .. obstacle or "no member responds"
 	end
-	local request = { missing = {}, part = true, deadline = task.now() + PROVIDER_TIMEOUT }
-	local listed, message = guarded.read("discover", policy.discover, read,
-		guarded.call("discover", policy.discover, request))
-	if not listed then return nil, message end
-	local ok, problem = identity.derive(policy, listed)
-	return ok and listed, problem
+	return nil, "it is unclear which cluster is meant: " .. ((f.partial_list or {}).fault
+		or f.clusters[2] and #f.clusters .. " clusters respond" or "the one that responds is not this node's")
 end
 
--- (waits) Returns the voters' URLs as a set, which is empty if no member responds; nil on split brain. The second
--- result has the IDs of the instances that run another cluster than this node's.
-local function voter_urls(policy, options)
-	local run <close> = runs.command(policy, options, { client = true })
-	local f, urls = observe.look(run), {}
-	if clusters.two_with_quorum(f) then return nil end
-	local own, foreign = clusters.own(f), {}
-	for _, member in ipairs(own and clusters.voters(own) or {}) do
-		for _, url in ipairs(member.client_urls) do urls[url] = true end
+-- Returns the instance at which a member responds, or the one that has its name or address if it responds nowhere.
+local function instance_of(f, member)
+	for _, instance in ipairs(f.inventory.instances) do
+		if (f.probes[instance.id] or {}).member_id == member.id then return instance end
 	end
-	for key, probe in pairs(f.probes) do
-		foreign[key] = probe.data_set or probe.cluster_id and probe.cluster_id ~= (own or {}).id
+	local instance = clusters.silent(member, f.probes) and clusters.instance(f.inventory, member.instance)
+	return instance and clusters.counts_in(instance) and instance or nil
+end
+
+-- A host that is not listed keeps to the listed addresses, since it may not reach the advertised ones, as behind NAT.
+local function voter_urls(f, cluster)
+	local urls = {}
+	for _, member in ipairs(clusters.voters(cluster)) do
+		local listed = clusters.is_unlisted_host(f) and (instance_of(f, member) or {}).client_url
+		for _, url in ipairs(listed and { listed } or member.client_urls) do urls[url] = true end
 	end
-	return urls, foreign
+	return check.sorted(urls)
+end
+
+-- A node leaves out the instances that run another cluster than its own.
+local function instance_urls(f, listed, cluster)
+	local urls = {}
+	for _, instance in ipairs(listed and listed.instances or {}) do
+		local probe = not clusters.is_unlisted_host(f) and f.probes[instance.id] or {}
+		local foreign = probe.data_set or probe.cluster_id and probe.cluster_id ~= (cluster or {}).id
+		local standby = instance.why and instance.id == listed.self
+		if instance.client_url and instance.state ~= "dead" and instance.state ~= "leaving" and not (foreign or standby) then
+			urls[instance.client_url] = true
+		end
+	end
+	return check.sorted(urls)
 end
 
 -- (waits) Returns the URLs of the voters, or else of the instances; or nil and the exit status.
 local function discover_urls(policy, options)
-	local listed, message = list_instances(policy)
-	local urls, foreign = {}, {} ---@type table?, table?
-	if not listed or listed.self then urls, foreign = voter_urls(policy, options) end
-	if not urls or not foreign then
+	local run <close> = runs.command(policy, options, { client = true, anywhere = true })
+	local f = observe.look(run)
+	runs.warn_on_node(run, f)
+	if clusters.two_with_quorum(f) and not clusters.is_unlisted_host(f) then
 		log.error "two clusters have quorum (split brain), so there is no safe list of URLs; run etcd-bootstrap diagnose"
 		return nil, exit.SPLIT_BRAIN
 	end
-	if listed and not next(urls) and multihomed.any(listed) then
-		local run <close> = runs.command(policy, options, { client = true })
-		multihomed.search(run, { inventory = listed, probes = {}, data_dir = observe.disk(run) })
-	end
-	for _, instance in ipairs(not next(urls) and listed and listed.instances or {}) do
-		if instance.client_url and instance.state ~= "dead" and instance.state ~= "leaving" and not foreign[instance.id] then
-			urls[instance.client_url] = true
+	local cluster, why = intended_cluster(f)
+	local urls = cluster and voter_urls(f, cluster) or {}
+	if cluster and urls[1] then
+		if not clusters.works(f, cluster.id) then
+			log.warn "this member list may be outdated, because no member has confirmed quorum; run etcd-bootstrap status"
 		end
+		return urls
 	end
-	if next(urls) then return check.sorted(urls) end
-	return nil, exit.failed(message
-		or "no etcd nodes were discovered; check that the policy key discover selects this cluster's nodes")
+	urls = instance_urls(f, discovery.last(run), cluster)
+	if not urls[1] then
+		return nil, exit.failed(f.inventory_why
+			or "no etcd nodes were discovered; check that the policy key discover selects this cluster's nodes")
+	end
+	log.warn("printing the provider's instances, which may differ from the members, because "
+		.. (why or "no voter's client URL is known yet"))
+	return urls
 end
 
 ---@param policy Policy

@@ -5,6 +5,7 @@ local fs = require "core.fs"
 local json = require "core.json"
 local overview = require "report.status"
 local problems = require "report.problems"
+local standby = require "util.standby"
 local survey = require "cli.survey"
 local tables = require "util.tables"
 local terminal = require "util.terminal"
@@ -15,7 +16,8 @@ local terminal = require "util.terminal"
 ---@return integer status
 return function(policy, options, policy_error)
 	local client = not fs.stat(policy.state_dir) -- on a node, it shows what `run` sees
-	local _, f, registered, status = survey(policy, options, { policy_error = policy_error, client = client })
+	local _, f, registered, status = survey(policy, options,
+		{ policy_error = policy_error, client = client, anywhere = client and not standby.is(policy) })
 	local found = problems.of { facts = f, host = f.host, supervisor = f.supervisor }
 	if f.supervisor and f.supervisor.quiet then -- only the supervisor knows how long a problem has lasted
 		found = tables.filter(found, function(problem)

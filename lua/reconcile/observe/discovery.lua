@@ -1,5 +1,6 @@
 -- discovery.lua - asks the provider who the machines are, beside everything else that a look does.
 -- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
 local net = require "core.net"
 local task = require "core.task"
 local alive = require "facts.liveness"
@@ -95,6 +96,13 @@ local function backoff_delay(run, count)
 	return math.min(delay, math.max(period, left / 2), left) -- a command must not sit out its timeout
 end
 
+-- Like inventories.read, but the list may lack this host.
+local function read_part(listing)
+	if type(listing) ~= "table" or listing.instances == nil then return inventories.read(listing) end
+	listing.self = listing.self or false
+	return inventories.make(listing)
+end
+
 -- (waits) Calls the provider, and begins a backoff if it was throttled, even if this task is cancelled.
 local function call_provider(run, known, ask, optional)
 	local scope = throttle.enter(retry_limits(run, known, optional))
@@ -107,7 +115,7 @@ local function call_provider(run, known, ask, optional)
 			complete = complete,
 		} or nil
 	end })
-	list, why, code = guarded.read("discover", run.policy.discover, inventories.read,
+	list, why, code = guarded.read("discover", run.policy.discover, ask.part and read_part or inventories.read,
 		guarded.call("discover", run.policy.discover, ask))
 	if code == "throttled" then scope.refusal = why end
 	return list, why, code
@@ -120,7 +128,7 @@ function machines.skipped(run)
 	return state_of(run).skipped == true
 end
 
-local function read(run, known, optional)
+local function read(run, known, optional, part)
 	local began, last, missing = task.now(), known.last, known.missing
 	if last and run.approvals and last.read < run.approvals.granted_at then last = nil end
 	local backs_off, paced = known.backoff and began < known.backoff.ends, is_paced(run, known)
@@ -132,9 +140,10 @@ local function read(run, known, optional)
 	if known.skipped then return nil, known.backoff.message, "throttled" end
 	local ask = {
 		missing = guarded.copy(missing), deadline = began + machines.patience(run), acts = run.acts or nil,
-		standby = standby.is(run.policy) or nil, address = last_address(run),
+		standby = standby.is(run.policy) or nil, address = last_address(run), part = part,
 	}
-	local _ <close> = ask.standby and standby.discovery()
+	local no_node = part and not fs.stat(run.policy.state_dir)
+	local _ <close> = (ask.standby or no_node) and standby.discovery { no_node = no_node }
 	local list, why, code = call_provider(run, known, ask, optional)
 	known.absent = code == "conflict" and (known.absent or began) or nil
 	if not list then return nil, why, code end
@@ -172,6 +181,20 @@ function machines.await(run, asking, patience)
 		return nil, ("the provider did not respond within %.0f s; check that this node can reach the provider's API (policy "
 			.. "key discover)"):format(patience)
 	end)
+end
+
+---(waits) Returns the list, which has no `self` if it lacks this host. If this host has a state directory, a provider
+---that was told its ID still fails then. The next `ask` gets the same result.
+---@param run Run
+---@param timeout number  seconds
+---@return Inventory?
+function machines.read_anywhere(run, timeout)
+	local known = state_of(run)
+	known.asking = task.spawn(read, run, known, false, true)
+	local list, why = machines.await(run, known.asking, timeout)
+	machines.stop(run)
+	known.asking = task.spawn(function() return list, why end)
+	return list
 end
 
 ---Returns whether complete instance lists have lacked this node for `seconds`, or for the provider's lag if longer.

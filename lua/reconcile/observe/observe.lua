@@ -46,6 +46,7 @@ local tables = require "util.tables"
 local tentative = require "reconcile.observe.tentative"
 local told = require "etcd.overrides"
 local twin = later "standing.twin"
+local unlisted_host = later "reconcile.observe.unlisted_host"
 local unseen_data = later "launch.unseen_data"
 local witnesses = later "reconcile.observe.witnesses"
 
@@ -188,11 +189,14 @@ local function ask_provider(run, f, delay)
 	end })
 end
 
+local function provider_timeout(run, data)
+	local left, member = machines.patience(run), data.state == "member"
+	return (member or run.acts) and math.min(machines.PATIENCE, member and left / 2 or left) or left
+end
+
 -- (waits) Returns this node's identity, and the instance list or why there is none.
 local function identify(run, data, asking)
-	local left, member = machines.patience(run), data.state == "member"
-	local timeout = (member or run.acts) and math.min(machines.PATIENCE, member and left / 2 or left) or left
-	local inventory, why = machines.await(run, asking, timeout)
+	local inventory, why = machines.await(run, asking, provider_timeout(run, data))
 	local mine, problem = me.of(run, inventory, data)
 	return mine, not problem and inventory or nil, problem or why
 end
@@ -378,7 +382,8 @@ end
 function look.look(run)
 	local since = task.now()
 	observers.notify(run.observers, "probing", run)
-	local f = run.replay and run.replay.facts or pass_with_store(run)
+	local f = run.replay and run.replay.facts
+		or run.anywhere and unlisted_host.observe(run, provider_timeout(run, look.disk(run))) or pass_with_store(run)
 	if not run.replay then standing.update(run, f) end
 	observers.notify(run.observers, "probed", f, since)
 	return f

@@ -20,14 +20,47 @@ describe("endpoints", function()
 		return result.stdout, result.stderr, result.status
 	end
 
-	it("prints the live instances on a host that is not one of them", function()
-		assert.same({ "https://127.0.9.1:2379,https://127.0.9.2:2379\n", "", 0 }, { run(NODES .. ISSUE) })
+	it("prints the live instances and one warning on a host that is not one of them", function()
+		local stdout, stderr, status = run(NODES .. ISSUE)
+		assert.same({ "https://127.0.9.1:2379,https://127.0.9.2:2379\n", 0 }, { stdout, status })
+		assert.matches("^[^\n]*printing the provider's instances, which may differ from the members[^\n]*\n$", stderr)
+	end)
+
+	it("prints HOST:PORT pairs, also of a registered name", function()
+		assert.equal("127.0.9.1:2379,127.0.9.2:2379\n", (run(NODES .. ISSUE, "--format", "hosts")))
+		assert.same({ "etcd.example.com:2379\n", "", 0 }, { run(NODES .. ISSUE .. NAME, "--format", "hosts") })
+		assert.equal("127.0.9.1:443\n",
+			(run('discover = static { "127.0.9.1" }, etcd = { scheme = "https", client_port = 443, tls = { auto = true } }', "--format=hosts")))
+	end)
+
+	for name, provider in pairs {
+		["a file that lacks the given self"] = 'static { file = %q, self = "workstation" }',
+		["several providers"] = 'all_of { static { file = %q }, static { { address = "127.0.9.3", state = "dead" } } }',
+		["a function that returns this host's own ID"] = [[function()
+			return %q and inventory { self = "workstation", instances = { { address = "127.0.9.1" } } } end]],
+	} do
+		it("lists the instances of " .. name .. " on a host without a state directory", function()
+			local stdout, _, status = run(("discover = %s, state_dir = %q")
+				:format(provider:format(here:write("nodes", "127.0.9.1\n")), here:path "state"))
+			assert.same({ "http://127.0.9.1:2379\n", 0 }, { stdout, status })
+		end)
+	end
+
+	it("calls the provider once, whether or not it lists this host", function()
+		for _, self in ipairs { "false", '"127.0.9.1"' } do
+			local _, stderr = run(([[state_dir = %q, discover = function()
+				log.warn "called"
+				return { self = %s, instances = { { address = "127.0.9.1" } } }
+			end]]):format(here:path "state", self))
+			assert.equal(1, select(2, stderr:gsub("called", "")), stderr)
+		end
 	end)
 
 	it("prints IPv6 addresses in brackets, with the client port", function()
-		local policy = 'discover = static { "2001:db8::1" }, etcd = { address = "private_v6", client_port = 4001 }'
-		assert.equal("ETCDCTL_ENDPOINTS=http://[2001:db8::1]:4001\n", (run(policy, "--format", "env")))
-		assert.same({ etcd = { external = { endpoints = { "http://[2001:db8::1]:4001" } } } },
+		local policy = 'discover = static { "::1" }, etcd = { address = "private_v6", client_port = 4001 }'
+		assert.equal("ETCDCTL_ENDPOINTS=http://[::1]:4001\n", (run(policy, "--format", "env")))
+		assert.equal("[::1]:4001\n", (run(policy, "--format", "hosts")))
+		assert.same({ etcd = { external = { endpoints = { "http://[::1]:4001" } } } },
 			yaml.decode((run(policy, "--format", "kubeadm"))))
 	end)
 
@@ -87,6 +120,6 @@ describe("endpoints", function()
 		assert.matches("the API is down", stderr)
 		stdout, stderr, status = run(NODES, "--format", "json")
 		assert.same({ "", 2 }, { stdout, status })
-		assert.matches("urls, env or kubeadm", stderr)
+		assert.matches("urls, hosts, env or kubeadm", stderr)
 	end)
 end)
