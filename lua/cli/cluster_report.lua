@@ -1,6 +1,7 @@
 -- What `restore --cluster` and `recover --cluster` print before and after they replace a cluster.
 -- SPDX-License-Identifier: MIT
 local advice = require "restore.advice"
+local client_warning = require "restore.client_warning"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local join_check = require "restore.order.join_check"
@@ -57,7 +58,8 @@ function cluster_report.restore(job, furthest)
 		end
 	end
 	io.stdout:write(("Restoring %s.\nEvery write after that point is lost%s. Users, passwords and leases return to it too."
-		.. "\n%s\n"):format(terminal.escape(describe(choice, revision)), lost, terminal.escape(old)))
+		.. "\n%s\n%s\n"):format(terminal.escape(describe(choice, revision)), lost, client_warning.RESTORE,
+		terminal.escape(old)))
 	cluster_report.nodes(job)
 end
 

@@ -1,5 +1,6 @@
 -- What `recover` prints before it acts: the survivors, and what may be lost. Pure.
 -- SPDX-License-Identifier: MIT
+local client_warning = require "restore.client_warning"
 local plan = require "sdk.plan"
 local terminal = require "util.terminal"
 
@@ -98,6 +99,7 @@ function report.text(f, context)
 	if not own.committed or data.blank then return "" end
 	local backup, rows, unreachable = f.recovery.backup, nodes(f)
 	return RECOVER:format(plan.hex(data.cluster_id), rows, math.max(0, (own.last or 0) - own.committed))
+		.. client_warning.RECOVERY .. "\n"
 		.. (backup and ("Newest backup: %s, at revision %d.\n"):format(backup.name, backup.revision) or "")
 		.. (f.recovery.rolled_back and f.recovery.rolled_back.warning .. "\n" or "")
 		.. (unreachable ~= "" and UNREACHABLE:format(unreachable) or "")

@@ -2,6 +2,7 @@
 -- or touch the data directory, so it works beside the supervisor.
 -- SPDX-License-Identifier: MIT
 local changes = require "backup.archive.changes"
+local client_warning = require "restore.client_warning"
 local clusters = require "facts.clusters"
 local common = require "cli.backup_common"
 local database = require "etcd.storage.database"
@@ -147,6 +148,7 @@ local function copy(run, f, options, dir)
 	end
 	local keys <close>, unreadable = live_keys.open(staged.file, options.prefix, dir)
 	if not keys then return abort(exit.FAILED, unreadable) end
+	log.info(client_warning.KEY_COPY)
 	local findings = { marked = 0, opaque = 0 }
 	local counts, failure, cause, partial = key_copy.run(gateway.via(run, f.cluster), keys.next,
 		copy_options(run.policy, options, findings))

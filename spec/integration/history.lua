@@ -44,7 +44,8 @@ end
 function history.restore(w, names, ...)
 	local id
 	for name in names:gmatch "%S+" do
-		local printed = history.command(w, name, 0, "restore", ...):match "as new cluster (%x+)"
+		local printed = assert(history.command(w, name, 0, "restore", ...)
+			:match "locks and leader elections return.*as new cluster (%x+)")
 		assert.equal(id or printed, printed)
 		id = printed
 	end

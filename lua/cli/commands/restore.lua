@@ -5,6 +5,7 @@ local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
 local cancellation = require "restore.order.cancellation"
 local checks = require "restore.checks"
+local client_warning = require "restore.client_warning"
 local cluster_report = require "cli.cluster_report"
 local cluster_restore = require "restore.order.cluster_restore"
 local common = require "cli.backup_common"
@@ -133,6 +134,7 @@ local function restore_node(policy, options)
 	local repaired, repair_error = installer.repair(datadir.of(policy))
 	if not repaired then return abort(exit.FAILED, repair_error) end
 	local run <close>, f = common.observe(policy, options, state, { restores = true })
+	log.warn(client_warning.RESTORE) -- before the checks, since a refused attempt is this form's only preview
 	local job, abandon_old_directory = { form = "node", run = run, facts = f, options = options }, locator.waive(run, f)
 	local message, status = checks.refusal(job, "observed")
 	if not message then job.choice, message, status = request.resolve(run, f, options) end

@@ -7,6 +7,7 @@ local candidate = require "restore.auto.candidate"
 local catalog = require "history.catalog"
 local checks = require "restore.checks"
 local claims = require "etcd.storage.claims"
+local client_warning = require "restore.client_warning"
 local decryption = require "restore.decryption"
 local duration = require "util.duration"
 local etcd = require "core.etcd"
@@ -165,6 +166,7 @@ local function report(run, turn, allowed)
 	local text = ("restored revision %d from backup %s, which was %s old, as cluster %s; later writes are lost"):format(
 		backup.revision, backup.name, duration.format(age), etcd.hex(allowed.cluster_id))
 	log.warn(text)
+	log.warn(client_warning.RESTORE)
 	observers.notify(run.observers, "announced", text)
 	history.event(run, "restore", turn.plan,
 		{ message = text, backup = backup.name, revision = backup.revision, age = age })

@@ -29,6 +29,7 @@ describe("restore --cluster", function()
 		assert.matches("%-%-to%-time", command(w, "b", 4, "restore", "latest", "--cluster", "--yes"))
 		local preview = command(w, "b", 4, "restore", name, "--cluster")
 		assert.matches("Every write after that point is lost.*is at revision.*c +stops, and joins", preview)
+		assert.matches("locks and leader elections return to the restored point too[^\n]*docs/guides/clients.md#", preview)
 		assert.same(before, pids(w, "a b c"))
 		w:list({ "b", "c" }, "c")
 		w:stop "c"

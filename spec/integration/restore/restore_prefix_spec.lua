@@ -170,7 +170,7 @@ describe("restore --prefix", function()
 		etcd.put("/app/kept", "new")
 
 		local before = etcd.contents()
-		assert.matches("^/app/\\x1b%[2J\n/app/lost\n.*would create 2 keys.*1 already exists, 1 skipped.*%-%-yes",
+		assert.matches("^/app/\\x1b%[2J\n/app/lost\n.*locks and leader elections.*would create 2 keys.*1 already exists, 1 skipped.*%-%-yes",
 			restore(w, 4, "latest", "--prefix", "/app/"))
 		assert.matches("has no keys that begin with /typo", restore(w, 0, name, "--prefix", "/typo", "--yes"))
 		assert.matches("etcd%-bootstrap's own keys", restore(w, 2, name, "--prefix", "/etcd-bootstrap/l", "--yes"))
