@@ -1,9 +1,11 @@
 -- Takes a policy's plan to the safety gate, with the amendments that hold under every policy. They are tried in order,
 -- each on the result of those before it. An amended plan passes the gate like any other.
 -- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
 local gate = require "core.gate"
 local guarded = require "util.guarded"
 local lazy = require "util.lazy"
+local tables = require "util.tables"
 local task = require "core.task"
 local actions = lazy "reconcile.apply.actions"
 local approval = lazy "reconcile.approval"
@@ -122,11 +124,25 @@ local function unwritable_state(plan, _, judge)
 	return { action = "wait", reason = "cannot proceed until the state directory is writable: " .. judge.unkept }
 end
 
+-- Returns the new cluster's ID if the earlier one had it too. The journal also lists a bootstrap that has only begun.
+---@return string?
+local function reused_id(f)
+	local data, record = f.data_dir, f.journal
+	local id = (f.founding or data.claim or {}).cluster_id
+	local was_member = not (data.claim or data.interrupted) and tables.contains(record.clusters, id)
+	local backed_up = id and f.backups and (f.backups.newest or {}).cluster_id == etcd.hex(id)
+	return id and (was_member or backed_up or record.seen == id) and etcd.hex(id) or nil
+end
+
+local REUSED_ID = ". The new cluster gets the old ID, %s, but its revision starts again, so watchers miss changes "
+	.. "without an error: restart the clients. For a new ID, change `etcd.token` before such a bootstrap"
+
 ---@return Plan?
 local function rebootstrap(plan, f)
 	if not (f.rebootstrap and f.previous_cluster) or plan.action ~= "claim" and plan.action ~= "new" then return nil end
+	local id = reused_id(f)
 	return with_warning(plan, "The new cluster starts empty, because the safety rule previous-cluster is disabled. "
-		.. "Ignored evidence of an earlier cluster: " .. f.previous_cluster.evidence)
+		.. "Ignored evidence of an earlier cluster: " .. f.previous_cluster.evidence .. (id and REUSED_ID:format(id) or ""))
 end
 
 ---@return Turn?

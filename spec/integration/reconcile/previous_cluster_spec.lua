@@ -108,6 +108,24 @@ describe("previous-cluster", function()
 		w:converge "a"
 	end)
 
+	world.it("with rebootstrap = true warns exactly if the empty cluster gets the old ID", function(w)
+		use_store(w)
+		w.policy.rebootstrap = "true"
+		local id = w:founded "a"
+		assert.not_matches("old ID", w.machines.a.run:log())
+		assert.equal(0, w:beside("a", "backup"):exit(60))
+		local function bootstrap_again(lost, options)
+			w:stop "a"
+			world.succeed("rm", "-r", table.unpack(lost))
+			local run = w:boot("a", options)
+			return w:converge "a" == id, run:log():match "warn: [^\n]*gets the old ID, (%x+),[^\n]*restart the clients[^\n]*etcd%.token"
+		end
+		local data = w.machines.a.data
+		assert.same({ true, etcd.hex(id) }, { bootstrap_again { data, data .. ".state" } })
+		assert.same({ true, etcd.hex(id) }, { bootstrap_again { data, w.root .. "/backups" } })
+		assert.same({ false }, { bootstrap_again({ data }, { etcd = { token = '"another"' } }) })
+	end)
+
 	world.it("with rebootstrap = true bootstraps although the store hangs", function(w)
 		w:list { "a" }
 		w.policy.rebootstrap = "true"
