@@ -10,6 +10,7 @@ local choice = require "history.timelines.choice"
 local continuity = require "backup.archive.continuity"
 local encoding = require "backup.encoding"
 local etcd = require "core.etcd"
+local etcd_version = require "etcd.version"
 local format_size = require "report.members".size
 local forks = require "history.timelines.forks"
 local full_store = require "backup.full_store"
@@ -28,6 +29,7 @@ local snapshot = require "etcd.snapshot"
 local successor = require "history.timelines.successor"
 local tables = require "util.tables"
 local task = require "util.task"
+local v2_api = require "etcd.v2_api"
 
 local backup = {}
 
@@ -229,6 +231,14 @@ local function make_room(job, options, attempts)
 	return job.full and full_store.shorten(settings, history, id, attempts)
 end
 
+-- (waits)
+local function warn_of_v2_keys(via, name, version)
+	local url = (etcd_version.minor(version) or 0) < 6 and v2_api.find(via)
+	if not url then return end
+	log.warn(("backup %s lacks any keys of the v2 API, which etcd serves at %s: etcd's snapshots hold only v3 keys, so "
+		.. "a restore loses the others. Move the v2 clients to the v3 API, or save their keys separately"):format(name, url))
+end
+
 ---Returns the warning for a cluster whose store has a fork.
 ---@param store BackupStore
 ---@param heads Stored[]
@@ -259,8 +269,9 @@ function backup.take(settings, via, cluster, options)
 			name, result, code = attempt(job, via, options)
 		end
 	end
-	if name then return name, result end
-	return nil, ("backup to %s failed: %s"):format(settings.to.what, result), code
+	if not name then return nil, ("backup to %s failed: %s"):format(settings.to.what, result), code end
+	warn_of_v2_keys(via, name, cluster.version)
+	return name, result
 end
 
 return backup

@@ -1,13 +1,19 @@
 -- plan.lua - the `plan` command: prints what `run` would do next, and exits as `run` would.
 -- SPDX-License-Identifier: MIT
 local boot = require "reconcile.boot"
+local clusters = require "facts.clusters"
 local config = require "launch.config"
+local etcd_version = require "etcd.version"
 local exit = require "reconcile.exit"
+local gateway = require "etcd.gateway"
 local handover = require "reconcile.handover"
 local log = require "core.log"
+local overrides = require "etcd.overrides"
 local reconcile = require "reconcile.reconcile"
 local report = require "report.plan"
 local runs = require "reconcile.runs"
+local tables = require "util.tables"
+local v2_api = require "etcd.v2_api"
 local lazy = require "util.lazy"
 local auto_restore = lazy "restore.auto.extension"
 local explain = lazy "recording.explain"
@@ -17,6 +23,32 @@ local function render(options, turn, made, decision)
 	if options.json then return report.plan_json(turn, made) end
 	local explanation = options.explain and table.concat(explain.lines(decision), "\n") .. "\n" or ""
 	return explanation .. report.plan_text(turn, made)
+end
+
+-- The probes of a quick pass have no client URL.
+local function responding_urls(f, cluster)
+	local urls = {}
+	for _, key in ipairs(cluster.witnesses) do urls[#urls + 1] = f.probes[key].client_url end
+	for _, member in ipairs(urls[1] and {} or cluster.members) do
+		urls[#urls + 1] = clusters.probe_at(f, member.peer_urls[1]) and member.client_urls[1]
+	end
+	return urls
+end
+
+-- (waits) An adopted member keeps none of its former settings. Before etcd 3.4, the v2 API is on by default.
+local function warn_of_lost_v2_api(run, f)
+	local cluster, minor = clusters.own(f), etcd_version.minor(f.me.etcd_version) or 4
+	if not cluster or minor < 4 then return end
+	local via, policy = gateway.via(run, cluster), tables.copy(run.policy)
+	via.endpoints = responding_urls(f, cluster)
+	local url = v2_api.find(via)
+	if not url then return end
+	policy.exec = run.words(policy) -- it may be a function
+	if overrides.on(policy, "enable-v2") then return end
+	log.warn(("etcd serves the v2 API at %s, but the policy does not set ETCD_ENABLE_V2, so this node's etcd will start "
+		.. "without that API unless its unit or a template sets it. If clients use it, %s"):format(url,
+		minor < 6 and 'add ETCD_ENABLE_V2 = "true" to the policy key `etcd.extra`'
+			or "move them to the v3 API first, since etcd 3.6 has removed v2"))
 end
 
 ---@param policy Policy
@@ -37,6 +69,7 @@ return function(policy, options)
 	io.stdout:write(render(options, turn, made, decision))
 	local status = exit.status_of(turn)
 	if status then return status end
+	if not (run.replay or turn.plan.action == "standby") then warn_of_lost_v2_api(run, turn.facts) end
 	local broken_output = handover.preview(run, turn, made)
 	if broken_output and turn.facts.data_dir.state ~= "member" then return exit.failed(broken_output) end
 	if broken_output then

@@ -19,6 +19,7 @@ local standing = require "standing.standing"
 local store_access = require "supervisor.store_access"
 local tables = require "util.tables"
 local told = require "etcd.overrides"
+local v2_api = require "etcd.v2_api"
 
 ---@class UpgradeJob : Job
 ---@field private tracker Tracker
@@ -99,15 +100,15 @@ local function of_members(f, new, snapshot)
 	end
 end
 
--- Asks the running members, since their policies may have changed. Without --enable-v2, the path does not exist.
+-- Asks the running members, since their policies may have changed.
 local function v2_obstacle(run, f)
 	local via, names = gateway.via(run, f.cluster), {}
 	for _, member in ipairs(f.cluster.members) do
 		local url = (answers(f)[member.id] or {}).client_url
-		local response, message = true, nil ---@type any, string?
-		if url then response, message = gateway.request(via, url, { url = url .. "/v2/stats/self", method = "GET" }) end
-		if not response then return ("cannot check whether member %s serves the v2 API: %s"):format(member.name, message) end
-		names[#names + 1] = url and response.status == 200 and member.name or nil
+		local served, message = false, nil ---@type boolean?, string?
+		if url then served, message = v2_api.is_served(via, url) end
+		if message then return ("cannot check whether member %s serves the v2 API: %s"):format(member.name, message) end
+		names[#names + 1] = served and member.name or nil
 	end
 	if not names[1] and not told.on(run.policy, "enable-v2") then return nil end
 	return ("etcd runs with --enable-v2, whose health checks crash etcd 3.6 members; delete the v2 keys, remove that "

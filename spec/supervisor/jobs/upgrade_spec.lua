@@ -40,8 +40,8 @@ describe("an upgrade", function()
 		job = fresh("supervisor.jobs.upgrade", {
 			["etcd.storage.datadir"] = { unreadable = function() return node.unreadable end,
 				unfit = function(place, ...) return disowns(place.database, ...) end },
-			["etcd.gateway"] = { via = function() return {} end,
-				request = function(_, url) return { status = url == node.serves_v2 and 200 or 404 } end },
+			["etcd.gateway"] = { via = function() return {} end },
+			["etcd.v2_api"] = { is_served = function(_, url) return url == node.serves_v2 end },
 			["launch.pending"] = { of = function() return {}, { env = {} } end },
 			["standing.origin"] = { of = function() return node.origin end },
 			["backup.take"] = { take = function(_, _, _, options)
