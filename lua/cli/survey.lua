@@ -19,6 +19,7 @@ local unit = lazy "cli.diagnose.unit"
 local REGISTRAR_TIMEOUT = 5 -- seconds
 
 ---@class SurveyFacts : Facts  A recording keeps these fields too.
+---@field unlisted_host boolean?  the command runs on a host that is none of the instances
 ---@field host Host?
 ---@field supervisor SupervisorStatus?
 ---@field policy_error string?  the policy file is invalid, so its store, marker and registrars are unknown
@@ -33,7 +34,7 @@ local function blame_credentials(f, unreadable)
 end
 
 local function inspect_host(run, f, unreadable)
-	local on_node = not clusters.is_unlisted_host(f)
+	local on_node = not f.unlisted_host
 	f.supervisor, unreadable = on_node and supervisor.read(run) or nil, blame_credentials(f, unreadable)
 	if not unreadable then operation_lock.observe(run, f) end
 	f.host = { unreadable = unreadable }

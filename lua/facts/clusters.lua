@@ -97,13 +97,6 @@ function facts.myself(inventory)
 	return inventory and facts.instance(inventory, inventory.self)
 end
 
----Returns whether the facts were observed from a host that is none of the instances.
----@param f Facts
----@return boolean
-function facts.is_unlisted_host(f)
-	return f.inventory ~= nil and f.inventory.self == nil
-end
-
 -- Whether a machine takes part in a founding.
 function facts.counts_in(instance)
 	return instance.state == "booting" or instance.state == "live"

@@ -9,6 +9,7 @@ local later = require "util.lazy"
 local actions = later "reconcile.apply.actions"
 local alarms = later "report.alarms"
 local amendments = require "reconcile.amendments"
+local health = later "report.health"
 local look = require "reconcile.observe.observe"
 local attribution = later "report.attribution"
 local marker = later "standing.marker"
@@ -103,11 +104,18 @@ local function log_alarms(run, f)
 	if raised[1] or tables.find(f.clusters, "quorum", true) then node.alarms = raised end
 end
 
+local function log_size(run, f)
+	if not f.desired or not (run.acts or run.launch) then return end
+	local note = f.desired % 2 == 0 and health.even_size(f.desired) or nil
+	if once.per_policy(run, "even size", note) then log.info(assert(note)) end
+end
+
 -- (waits) Says what is planned, or waited for, and which alarms etcd has raised, when it is something new.
 ---@param run Run
 ---@param turn Turn
 function turns.tell(run, turn)
 	log_alarms(run, turn.facts)
+	log_size(run, turn.facts)
 	local plan, refusal = turn.plan, turn.refusal
 	local text = report.telling(turn)
 	local varies = plan.cause == "policy-invalid" -- a script's error may have another text in every pass

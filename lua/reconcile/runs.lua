@@ -2,7 +2,6 @@
 -- passes of one command, or of one state of the supervisor, share. It must be closed.
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
-local clusters = require "facts.clusters"
 local datadir = require "etcd.storage.datadir"
 local http = require "core.http"
 local log = require "core.log"
@@ -155,9 +154,9 @@ end
 ---Logs the warnings of a command with the purpose `anywhere`, unless its pass has shown that this host is not listed.
 ---Such a host starts no etcd, and needs none of a node's files.
 ---@param run Run
----@param f Facts
+---@param f SurveyFacts
 function runs.warn_on_node(run, f)
-	if run.anywhere and not clusters.is_unlisted_host(f) then runs.warn(run) end
+	if run.anywhere and not f.unlisted_host then runs.warn(run) end
 end
 
 ---@class Run.Booting

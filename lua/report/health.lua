@@ -42,6 +42,15 @@ function health.of(f)
 	return result
 end
 
+---Returns a note if this many voters tolerate no more failures than one fewer. That is no fault, so it is no problem.
+---@param voters integer?
+---@return string?
+function health.even_size(voters)
+	if not voters or voters < 2 or voters % 2 == 1 then return nil end
+	return ("%d voters tolerate no more failures than %d, because quorum needs %d of them; prefer an odd number")
+		:format(voters, voters - 1, clusters.majority(voters))
+end
+
 ---Returns whether a cluster should exist, as opposed to one that is yet to be bootstrapped.
 ---@param f Facts
 ---@return boolean

@@ -9,6 +9,7 @@ local check = require "util.check"
 local alive = require "facts.liveness"
 local facts = require "facts.clusters"
 local guarded = require "util.guarded"
+local health = require "report.health"
 local plans = require "sdk.plan"
 local member_status = require "report.members"
 local terminal = require "util.terminal"
@@ -243,11 +244,14 @@ function overview.text(f, registered, paint, found)
 		add("the instance list may be incomplete: "
 			.. one_line(f.inventory.why or "the provider did not return `complete = true`"), "yellow")
 	end
-	if facts.is_unlisted_host(f) then add "this host is not one of the instances" end
+	if f.unlisted_host then add "this host is not one of the instances" end
 	add ""
 	for _, cluster in ipairs(f.clusters) do
 		add(cluster_line(f, cluster, paint) .. overview.ownership(f, cluster))
 		for _, line in ipairs(terminal.columns(member_table(f, cluster), paint)) do add("  " .. line) end
+		local voters = #facts.voters(cluster)
+		local note = voters >= (f.desired or 0) and health.even_size(voters) -- a smaller cluster is still growing
+		if note then add("  note: " .. note) end
 		if cluster.origin then add("  " .. one_line(origin_line(cluster.origin))) end
 	end
 	local unreadable = f.host and f.host.unreadable

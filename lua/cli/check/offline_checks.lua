@@ -29,6 +29,7 @@ local offline_checks = {}
 ---@class OfflineFindings
 ---@field errors string[]
 ---@field warnings string[]
+---@field size integer?  the desired size, if the policy fixes it
 
 local SAMPLE_INSTANCE = {
 	id = "i-0123456789abcdef0", name = "node", state = "live", zone = "zone", region = "region", tags = {},
@@ -200,6 +201,7 @@ local function run_validations(found, policy, deferred)
 		local instances = type(result) == "table" and inventory.instances(result.instances)
 		if instances then
 			check_instances(found, policy, { instances = instances, self = result.self })
+			if (result.desired or inventory.count(instances)) ~= inventory.count(instances) then found.size = policy.size end
 		elseif code == "denied" or code == "conflict" then
 			if not deferred.files[name] then add(found.warnings, nil, message) end -- else check_files reports it
 		elseif not result and code ~= "missing" then
@@ -218,6 +220,7 @@ function offline_checks.run(policy)
 		deferred.files[issue.ca_key] = "etcd.tls.issue.ca_key"
 		deferred.validations[issue.ca_key] = function() return issuer.check(issue) end
 	end
+	found.size = policy.size or inventory.fixed_size(policy.discover) -- unless a list has another `desired`
 	run_validations(found, policy, deferred)
 	check_sample_name(found, policy)
 	check_size(found, policy)

@@ -10,6 +10,7 @@ local exit = require "reconcile.exit"
 local fork = require "util.fork"
 local guarded = require "util.guarded"
 local handover = require "reconcile.handover"
+local health = require "report.health"
 local lint = require "cli.check.lint"
 local log = require "core.log"
 local offline_checks = require "cli.check.offline_checks"
@@ -97,6 +98,8 @@ return function(policy, options)
 	for _, warning in ipairs(found.warnings) do log.warn(warning) end
 	for _, message in ipairs(found.errors) do log.error(options.policy .. ": " .. message) end
 	if found.errors[1] then return exit.USAGE end
+	local size_note = found.size ~= 2 and health.even_size(found.size) -- two may be this node and one to join through
+	if size_note then log.info(size_note) end
 	if policy.upgrade or policy.keep.rollout then -- these stop a working etcd for this command
 		local refusal, warnings = program.try_flags(policy)
 		for _, warning in ipairs(warnings) do log.warn(warning) end

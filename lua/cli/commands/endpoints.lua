@@ -72,7 +72,7 @@ end
 ---@return Cluster?, string?
 local function intended_cluster(f)
 	local own = clusters.own(f)
-	if own and not (f.clusters[2] and clusters.is_unlisted_host(f)) then return own end
+	if own and not (f.clusters[2] and f.unlisted_host) then return own end
 	if not f.clusters[1] then
 		local obstacle = clusters.obstacle(f)
 		return nil, obstacle and "the cluster cannot be asked: " .. obstacle or "no member responds"
@@ -94,7 +94,7 @@ end
 local function voter_urls(f, cluster)
 	local urls = {}
 	for _, member in ipairs(clusters.voters(cluster)) do
-		local listed = clusters.is_unlisted_host(f) and (instance_of(f, member) or {}).client_url
+		local listed = f.unlisted_host and (instance_of(f, member) or {}).client_url
 		for _, url in ipairs(listed and { listed } or member.client_urls) do urls[url] = true end
 	end
 	return check.sorted(urls)
@@ -104,7 +104,7 @@ end
 local function instance_urls(f, listed, cluster)
 	local urls = {}
 	for _, instance in ipairs(listed and listed.instances or {}) do
-		local probe = not clusters.is_unlisted_host(f) and f.probes[instance.id] or {}
+		local probe = not f.unlisted_host and f.probes[instance.id] or {}
 		local foreign = probe.data_set or probe.cluster_id and probe.cluster_id ~= (cluster or {}).id
 		local standby = instance.why and instance.id == listed.self
 		if instance.client_url and instance.state ~= "dead" and instance.state ~= "leaving" and not (foreign or standby) then
@@ -117,9 +117,9 @@ end
 -- (waits) Returns the URLs of the voters, or else of the instances; or nil and the exit status.
 local function discover_urls(policy, options)
 	local run <close> = runs.command(policy, options, { client = true, anywhere = true })
-	local f = observe.look(run)
+	local f = observe.look(run) --[[@as SurveyFacts]]
 	runs.warn_on_node(run, f)
-	if clusters.two_with_quorum(f) and not clusters.is_unlisted_host(f) then
+	if clusters.two_with_quorum(f) and not f.unlisted_host then
 		log.error "two clusters have quorum (split brain), so there is no safe list of URLs; run etcd-bootstrap diagnose"
 		return nil, exit.SPLIT_BRAIN
 	end

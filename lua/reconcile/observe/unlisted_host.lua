@@ -44,11 +44,13 @@ end
 function unlisted_host.observe(run, timeout)
 	local inventory = discovery.read_anywhere(run, timeout)
 	if not inventory or inventory.self then return nil end
+	---@type table  conclude.facts fills in the other fields
 	local f = {
 		now = math.floor(task.time()), clock = task.now(), inventory = inventory, desired = run.policy.size,
 		me = { peer_urls = {}, client_urls = {}, addresses = {}, token = assert(identity.me(run.policy)).token },
 		data_dir = { state = "hidden", why = "" }, journal = run.state:journal(), probes = {}, clusters = {},
-	} --[[@as Facts]]
+		unlisted_host = true,
+	}
 	probe(run, f)
 	if multihomed.search(run, f) then probe(run, f) end
 	neighbours.disregard(f)

@@ -60,7 +60,7 @@ end
 -- Without a responding etcd, the voters are unknown, and the listed instances stand in for them.
 local function count_instances(s, found)
 	local f = s.facts
-	if not clusters.is_unlisted_host(f) then table.insert(found[own_state(s)], f.me.id or "this node") end
+	if not f.unlisted_host then table.insert(found[own_state(s)], f.me.id or "this node") end
 	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
 		local state = instance.state == "dead" and "terminated" or advice.state_of_probe(f.probes[instance.id])
 		if state == "running" then state = "starting" end

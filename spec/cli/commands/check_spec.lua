@@ -27,6 +27,17 @@ describe("check", function()
 		return (workdir.run(here.dir, status, "check", "p.lua", ...):gsub("[^\n]*expires on[^\n]*\n", "")) -- they last two days
 	end
 
+	it("notes an even size, and still passes with --strict", function()
+		local four = 'static { "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"'
+		for keys, noted in pairs {
+			["discover = " .. four .. " }"] = true, ["discover = aws.asg(), size = 4"] = true,
+			["discover = " .. four .. ", desired = 3 }"] = false, ["discover = " .. four .. " }, size = 3"] = false,
+			["discover = " .. four .. ', "10.0.0.5" }'] = false,
+		} do
+			assert.equal(noted, check(0, keys, "--strict"):find "4 voters tolerate no more failures than 3" ~= nil, keys)
+		end
+	end)
+
 	local function backup(keys) return ('backup = { to = directory { path = "/backups" }, %s }'):format(keys) end
 	local function s3(keys) return ('marker = s3 { bucket = "etcd", key = "marker", %s }'):format(keys) end
 	local function tls(cert, key) return ('etcd = { scheme = "https", tls = { cert = %q, key = %q } }'):format(cert, key) end
