@@ -913,7 +913,7 @@ local etcd = {}
 ---@field brief boolean?      its client port alone is asked, for its health and then its list
 ---@field healthy boolean?    its health was true a moment ago: only the list is asked for
 --- (waits) Asks every target on both ports, and the members learnt on the way, all at once.
----@param o {targets: Target[], tls: Tls?, peer_tls: Tls?, authorization: string?, connect_timeout: number?, timeout: number?, learn: boolean?, except: string[]?}  except: peer URLs of which no member is learnt
+---@param o {targets: Target[], tls: Tls?, peer_tls: Tls?, authorization: string?, connect_timeout: number?, timeout: number?, learn: boolean?, except: string[]?, peer_optional: boolean?}  except: peer URLs of which no member is learnt; peer_optional: the client port alone is enough for a verdict
 ---@return Probe[]  in the order of the targets, learnt ones after them
 function etcd.probe(o) end
 --- (waits) One GET /members on each peer port and one GET /health on each client port, all at once, nothing else.

@@ -20,7 +20,7 @@ function probing.connection(run, targets)
 	return {
 		targets = targets, tls = certificates.for_clients(o.tls), peer_tls = certificates.for_peers(o.tls),
 		connect_timeout = math.max(o.connect_timeout, least), timeout = math.max(o.probe_timeout, least),
-		http_port = http_port(run.policy), learn = true,
+		http_port = http_port(run.policy), learn = true, peer_optional = run.unlisted_host,
 		except = targets and targets.except, authorization = run.memory.login.token,
 	}
 end

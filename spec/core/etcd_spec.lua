@@ -390,6 +390,36 @@ describe("etcd.probe", function()
 	before_each(function() no_leak = listener.watch_leaks() end)
 	after_each(function() no_leak() end)
 
+	it("judges by the client port alone with peer_optional, and does not report the peer port", function()
+		local place, ports, targets = listener.directory(), {}, {}
+		local function leaderless(p) p.client[HEALTH] = page('{"health":"false","reason":"RAFT NO LEADER"}', 503) end
+		local cases = {
+			{ function() end, "quorum", "^$", ID },
+			{ leaderless, "no-quorum", "^client port [^;]*RAFT NO LEADER$", ID },
+			{ function(p)
+				leaderless(p)
+				p.client["/v3/cluster/member/list"] = page('{"message":"etcdserver: user name is empty","code":3}', 400)
+			end, "unknown", "^client port [^;]*etcd is not healthy$" },
+			{ function(p) p.client = { ["*"] = page("", 403) } end, "unknown", "^client port .*status 403" },
+		}
+		for i, case in ipairs(cases) do
+			targets[i] = target("127.44.8." .. 10 + i)
+			ports[i] = { address = targets[i].key, port = 2379, kind = "pages",
+				pages = pages { address = targets[i].key, bend = case[1] }.client }
+		end
+		targets[#cases + 1] = target "127.44.8.10"
+		local stop = listener.open(place, ports)
+		local found, strict = probe { targets = targets, peer_optional = true }, probe { targets = { targets[2] } }
+		stop()
+		listener.forget(place)
+		for i, case in ipairs(cases) do
+			assert.same({ case[2], case[4] }, { found[i].verdict, found[i].members and found[i].members[1].id })
+			assert.matches(case[3], found[i].why)
+			assert.is_nil(found[i].peer_connect_error or found[i].login)
+		end
+		assert.same({ "refused", "unknown" }, { found[#targets].verdict, strict[1].verdict })
+	end)
+
 	it("keeps a connection from probe to probe, and finds out that nobody is there any more", function()
 		local _ <close> = http.hold()
 		local address, place = "127.44.8.1", listener.directory()

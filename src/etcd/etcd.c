@@ -160,6 +160,8 @@ static int start(lua_State *L, enum kind kind)
 	p->http_port = (unsigned)option_number(L, OPTIONS, "http_port", 0);
 	lua_getfield(L, OPTIONS, "learn");
 	p->learn = lua_toboolean(L, -1);
+	lua_getfield(L, OPTIONS, "peer_optional");
+	p->peer_optional = lua_toboolean(L, -1);
 	leave_out(L);
 	lua_getfield(L, OPTIONS, "targets");
 	luaL_checktype(L, -1, LUA_TTABLE);
@@ -170,7 +172,7 @@ static int start(lua_State *L, enum kind kind)
 }
 
 /* etcd.probe{targets=, tls=, peer_tls=, authorization=, connect_timeout=, timeout=, learn=,
- * except=} -> Probe[]   (waits) */
+ * except=, peer_optional=} -> Probe[]   (waits) */
 static int etcd_probe(lua_State *L)
 {
 	return start(L, PROBE);

@@ -61,6 +61,7 @@ struct target {
 	bool peer_listed, listed, healthy, learner, decided, undecided, waiting, downgrading, login;
 	bool misnamed;   /* the roll call responded with another name */
 	bool incomplete; /* a supervisor responded that its data cannot start */
+	bool leaderless; /* with peer_optional: health was false, and the list was requested */
 	bool excusable;  /* health false gave no reason, or an alarm */
 	char peer_cluster[ETCD_ID], peer_member[ETCD_ID];
 	struct etcd_status status;             /* of the client port */
@@ -76,6 +77,7 @@ struct probing {
 	double connect_timeout, timeout;
 	unsigned http_port; /* of every client URL; 0: as it is given */
 	bool learn;
+	bool peer_optional; /* the peer port may be closed to this host */
 	int learnt;
 	size_t open, flying;                      /* targets not settled; of these begun */
 	struct target *targets, **tail, *waiting; /* all; the end; the first not begun */

@@ -391,6 +391,16 @@ static void found_healthy(struct line *l)
 		etcd_send(l, LIST_V3);
 }
 
+/* Otherwise the members of a cluster without quorum are read at the peer port. */
+static void found_unhealthy(struct line *l)
+{
+	l->target->leaderless = l->target->op->peer_optional;
+	if (l->target->leaderless)
+		etcd_send(l, LIST_V3);
+	else
+		etcd_hang_up(l, UNHEALTHY);
+}
+
 /* An alarm is no loss of quorum.  /health is asked to leave alarms out, but etcd before 3.4.16
  * cannot, and up to 3.4.17 and 3.5.1 it leaves each kind out only once, so that it says false when
  * two members have raised an alarm.  In that case the two other things that /health looks at are
@@ -415,7 +425,7 @@ static void read_condition(lua_State *L, struct line *l)
 	if (alarm && t->excusable && *status.leader)
 		etcd_send(l, READ);
 	else
-		etcd_hang_up(l, UNHEALTHY);
+		found_unhealthy(l);
 }
 
 static void read_key(lua_State *L, struct line *l)
@@ -426,7 +436,7 @@ static void read_key(lua_State *L, struct line *l)
 
 	/* The header that both have in common is looked at. */
 	if (x->status != 200 || !etcd_read_status(L, x->body.s, x->body.n, &who, why, sizeof why)) {
-		etcd_hang_up(l, UNHEALTHY);
+		found_unhealthy(l);
 		return;
 	}
 	lua_pop(L, 1);

@@ -57,7 +57,7 @@ static const char *judge(lua_State *L, struct target *t)
 		return "waiting";
 	if (t->undecided && !t->healthy)
 		return "founding";
-	if (t->decided && !t->healthy &&
+	if ((t->decided || (t->leaderless && t->listed)) && !t->healthy &&
 	    (t->client.outcome == SILENT || t->client.outcome == UNHEALTHY || !*t->client_url))
 		return "no-quorum";
 	if (t->peer.outcome == REFUSED && (t->client.outcome == REFUSED || !*t->client_url))
@@ -151,11 +151,34 @@ static const char *gravest(const struct target *t)
 	return NULL;
 }
 
+/* With peer_optional, a failure of the peer port counts only if the client port is unreachable too.
+ * A failure to list the members does not hide that etcd is unhealthy. */
+static void prefer_client_port(struct target *t)
+{
+	struct line *peer = &t->peer, *client = &t->client;
+	bool reached = !client->connect_error || client->outcome == REFUSED;
+
+	if (t->leaderless) {
+		if (client->outcome != FINE)
+			snprintf(client->why, sizeof client->why, "etcd is not healthy");
+		client->outcome = UNHEALTHY;
+		client->code = "quorum";
+		t->login = t->learner = false;
+	}
+	if (!*t->client_url || !reached || t->misnamed || t->incomplete)
+		return;
+	*peer->why = '\0';
+	peer->code = peer->connect_error = peer->tls_failure = NULL;
+}
+
 static void report_probe(lua_State *L, struct target *t)
 {
+	if (t->op->peer_optional)
+		prefer_client_port(t);
 	const char *verdict = judge(L, t);
 	bool unknown = strcmp(verdict, "unknown") == 0;
-	bool client = t->listed && (unknown || strcmp(verdict, "quorum") == 0);
+	bool client = t->listed && (unknown || strcmp(verdict, "quorum") == 0 ||
+				       (t->leaderless && !t->peer_listed));
 
 	set(L, "verdict", verdict);
 	if (unknown || strcmp(verdict, "no-quorum") == 0) {
