@@ -104,8 +104,9 @@ local function log_alarms(run, f)
 	if raised[1] or tables.find(f.clusters, "quorum", true) then node.alarms = raised end
 end
 
+-- A node that lists only some members of its cluster has too small a desired size.
 local function log_size(run, f)
-	if not f.desired or not (run.acts or run.launch) then return end
+	if not f.desired or not (run.acts or run.launch) or f.cluster and #f.cluster.members > f.desired then return end
 	local note = f.desired % 2 == 0 and health.even_size(f.desired) or nil
 	if once.per_policy(run, "even size", note) then log.info(assert(note)) end
 end

@@ -201,7 +201,8 @@ local function run_validations(found, policy, deferred)
 		local instances = type(result) == "table" and inventory.instances(result.instances)
 		if instances then
 			check_instances(found, policy, { instances = instances, self = result.self })
-			if (result.desired or inventory.count(instances)) ~= inventory.count(instances) then found.size = policy.size end
+			local is_whole = inventory.fixed_size(policy.discover) == inventory.count(instances) -- not a part of all_of
+			found.size = found.size or is_whole and result.desired or nil
 		elseif code == "denied" or code == "conflict" then
 			if not deferred.files[name] then add(found.warnings, nil, message) end -- else check_files reports it
 		elseif not result and code ~= "missing" then
@@ -214,13 +215,12 @@ end
 ---@param policy Policy
 ---@return OfflineFindings
 function offline_checks.run(policy)
-	local found, deferred = { errors = {}, warnings = {} }, deferred_checks.take()
+	local found, deferred = { errors = {}, warnings = {}, size = policy.size }, deferred_checks.take()
 	local issue = policy.etcd.tls.issue
 	if issue and issue.ca_key then
 		deferred.files[issue.ca_key] = "etcd.tls.issue.ca_key"
 		deferred.validations[issue.ca_key] = function() return issuer.check(issue) end
 	end
-	found.size = policy.size or inventory.fixed_size(policy.discover) -- unless a list has another `desired`
 	run_validations(found, policy, deferred)
 	check_sample_name(found, policy)
 	check_size(found, policy)

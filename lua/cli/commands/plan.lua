@@ -12,7 +12,6 @@ local overrides = require "etcd.overrides"
 local reconcile = require "reconcile.reconcile"
 local report = require "report.plan"
 local runs = require "reconcile.runs"
-local tables = require "util.tables"
 local v2_api = require "etcd.v2_api"
 local lazy = require "util.lazy"
 local auto_restore = lazy "restore.auto.extension"
@@ -35,18 +34,22 @@ local function responding_urls(f, cluster)
 	return urls
 end
 
+-- A policy that turns the v2 API off has made its choice too. `exec` may pass the setting through a wrapper.
+local function mentions_v2_api(run)
+	return overrides.setting(run.policy, "enable-v2") ~= nil
+		or table.concat(run.words(run.policy) or {}, " "):lower():find "enable[_-]v2" ~= nil
+end
+
 -- (waits) An adopted member keeps none of its former settings. Before etcd 3.4, the v2 API is on by default.
 local function warn_of_lost_v2_api(run, f)
 	local cluster, minor = clusters.own(f), etcd_version.minor(f.me.etcd_version) or 4
 	if not cluster or minor < 4 then return end
-	local via, policy = gateway.via(run, cluster), tables.copy(run.policy)
+	local via = gateway.via(run, cluster)
 	via.endpoints = responding_urls(f, cluster)
 	local url = v2_api.find(via)
-	if not url then return end
-	policy.exec = run.words(policy) -- it may be a function
-	if overrides.on(policy, "enable-v2") then return end
+	if not url or mentions_v2_api(run) then return end
 	log.warn(("etcd serves the v2 API at %s, but the policy does not set ETCD_ENABLE_V2, so this node's etcd will start "
-		.. "without that API unless its unit or a template sets it. If clients use it, %s"):format(url,
+		.. "without that API unless something else sets it. If clients use it, %s"):format(url,
 		minor < 6 and 'add ETCD_ENABLE_V2 = "true" to the policy key `etcd.extra`'
 			or "move them to the v3 API first, since etcd 3.6 has removed v2"))
 end

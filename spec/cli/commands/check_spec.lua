@@ -31,6 +31,7 @@ describe("check", function()
 		local four = 'static { "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"'
 		for keys, noted in pairs {
 			["discover = " .. four .. " }"] = true, ["discover = aws.asg(), size = 4"] = true,
+			["discover = " .. four .. ', "10.0.0.5", desired = 4 }'] = true, ["discover = all_of { aws.asg(), " .. four .. " } }"] = false,
 			["discover = " .. four .. ", desired = 3 }"] = false, ["discover = " .. four .. " }, size = 3"] = false,
 			["discover = " .. four .. ', "10.0.0.5" }'] = false,
 		} do

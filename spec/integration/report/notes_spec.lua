@@ -46,19 +46,20 @@ describe("the v2 API", function()
 		assert.not_matches("v2", plan(w))
 	end)
 
-	world.it("of an adopted etcd makes `plan` warn, unless the policy enables it in any way", function(w)
+	world.it("of an adopted etcd makes `plan` warn, unless the policy sets it in any way", function(w)
 		require_v2()
 		w:list { "a" }
 		w:process("a", { world.etcd, "--name=a", "--data-dir", w:machine("a").data, "--listen-peer-urls", w:peer "a",
 			"--initial-advertise-peer-urls", w:peer "a", "--initial-cluster", "a=" .. w:peer "a",
 			"--listen-client-urls", w:client "a", "--advertise-client-urls", w:client "a", env = { ETCD_ENABLE_V2 = "true" } })
 		w:must_work "a"
-		for _, o in ipairs { {}, { "--json" }, { etcd = { extra = '{ ETCD_ENABLE_V2 = "false" }' } }, { policy = { exec = false } } } do
+		for _, o in ipairs { {}, { "--json" }, { policy = { exec = false } } } do
 			assert.matches(DROPS, plan(w, o))
 		end
 		local argv = ("{ %q, '--enable-v2' }"):format(world.etcd)
 		for _, o in ipairs { { etcd = { extra = V2 } }, { env = { ETCD_ENABLE_V2 = "true" } }, { policy = { exec = argv } },
-			{ policy = { exec = "function() return " .. argv .. " end" } } } do
+			{ policy = { exec = "function() return " .. argv .. " end" } }, { etcd = { extra = '{ ETCD_ENABLE_V2 = "false" }' } },
+			{ policy = { exec = ("{ 'env', 'ETCD_ENABLE_V2=true', %q }"):format(world.etcd) } } } do
 			assert.not_matches("v2", plan(w, o))
 		end
 	end)
