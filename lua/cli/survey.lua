@@ -35,10 +35,13 @@ end
 
 local function inspect_host(run, f, unreadable)
 	local on_node = not f.unlisted_host
+	if not on_node then unreadable = permissions.unusable_client_files(run.policy.etcd) end
 	f.supervisor, unreadable = on_node and supervisor.read(run) or nil, blame_credentials(f, unreadable)
 	if not unreadable then operation_lock.observe(run, f) end
-	f.host = { unreadable = unreadable }
-	if not on_node then return end
+	if not on_node then
+		f.host = { unreadable = unreadable, unlisted = true }
+		return
+	end
 	local down = not (f.me.running or f.data_dir.locked or (f.supervisor or {}).running)
 	f.host = host.inspect { policy = run.policy, facts = f, state = run.state, supervisor = f.supervisor,
 		unreadable = unreadable, unit = down and unit.failed(run.policy) or nil }
@@ -69,7 +72,7 @@ return function(policy, options, mode)
 		or exit.TIMEOUT
 	for _, probe in pairs(f.probes) do status = probe.data_set and exit.SPLIT_BRAIN or status end
 	if f.host and f.host.unreadable then status = exit.FAILED end
-	if not clusters.myself(f.inventory) and next(f.probes) == nil then
+	if (not f.inventory or f.unlisted_host) and next(f.probes) == nil then
 		status = exit.failed(f.inventory_why
 			or "no etcd nodes were discovered; check that the policy key discover selects this cluster's nodes")
 	end

@@ -120,6 +120,7 @@ end
 
 ---@class Run.Command : Purpose
 ---@field no_exec boolean?  --no-exec
+---@field unlisted_host boolean?  discovery has shown that this host is none of the instances
 ---@field replay Replay?  supplies the facts instead of probing
 ---@field issues boolean?  it may obtain a certificate with etcd.tls.issue
 

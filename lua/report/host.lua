@@ -28,6 +28,7 @@ local tls_files = require "report.tls_files"
 ---@field unit FailedUnit?
 ---@field hand_over string?  how to give the directories to the user etcd, if they are root's and etcd has not used them
 ---@field unreadable string?  the credentials that this command cannot read, if that hides the cluster from it
+---@field unlisted boolean?  it is none of the instances, so only `unreadable` is known
 ---@field errors string[]?  what the inspections have raised
 
 ---@class Inspector  The process that inspects the host: the service, or a command beside it.
@@ -48,6 +49,8 @@ local ALWAYS_LOCAL = tables.set "0.0.0.0 :: ::1"
 local WAL_FILE_SIZE = 64e6 -- bytes; etcd exits if it cannot allocate the next one
 local MIN_BYTES = 1e6
 local MIN_INODES = 8 -- not 1, because an etcd that exits for lack of inodes releases those of its temporary files
+local CLIENT_FILES = "let this user read the CA file, the certificate and any password file that the policy names. "
+	.. "For a client's certificate, set `etcd.tls.probe_cert` and `etcd.tls.probe_key`"
 
 local function locate_pause_file(found, by)
 	found.pause = by.policy.state_dir .. "/pause"
@@ -145,7 +148,7 @@ function host.detect(s, add)
 	live_damage.detect(s, add)
 	if s.host.unreadable then
 		add("permission-denied/credentials", "cluster state unknown: " .. s.host.unreadable,
-			"run etcd-bootstrap as root or as etcd's user")
+			s.host.unlisted and CLIENT_FILES or "run etcd-bootstrap as root or as etcd's user")
 	end
 	for _, denial in ipairs(s.host.denied or {}) do
 		local detail, advice = permissions.describe(denial)

@@ -244,7 +244,7 @@ function overview.text(f, registered, paint, found)
 		add("the instance list may be incomplete: "
 			.. one_line(f.inventory.why or "the provider did not return `complete = true`"), "yellow")
 	end
-	if f.unlisted_host then add "this host is not one of the instances" end
+	if f.unlisted_host then add "this host is not one of the instances; run `diagnose` and any repair on a node" end
 	add ""
 	for _, cluster in ipairs(f.clusters) do
 		add(cluster_line(f, cluster, paint) .. overview.ownership(f, cluster))

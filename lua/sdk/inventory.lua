@@ -232,7 +232,8 @@ local function find_self(instances, setting)
 			.. "set %s to this node's instance ID", table.concat(found, ", "), setting)
 	end
 	return nil, ("no listed instance has one of this node's non-loopback IP addresses; "
-		.. "add this node to the list, or set %s to its instance ID"):format(setting), "conflict"
+		.. (instances[1] and "add this node to the list, or set %s to its instance ID"
+			or "the list is empty, so check what the policy key `discover` selects")):format(setting), "conflict"
 end
 
 -- The ids of a list as far as a message can hold them.

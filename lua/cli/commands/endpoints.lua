@@ -114,6 +114,16 @@ local function instance_urls(f, listed, cluster)
 	return check.sorted(urls)
 end
 
+-- Returns why the voters of a cluster may not be the ones that clients need.
+---@return string?
+local function doubt(f, cluster)
+	if not clusters.works(f, cluster.id) then return "no member has confirmed quorum, so this list may be outdated" end
+	local count = #clusters.voters(cluster)
+	if not f.unlisted_host or count >= clusters.majority(f.desired or 0) then return nil end
+	return ("the cluster that responds has only %d of %d desired voters, so it may be another one, or still be growing")
+		:format(count, f.desired)
+end
+
 -- (waits) Returns the URLs of the voters, or else of the instances; or nil and the exit status.
 local function discover_urls(policy, options)
 	local run <close> = runs.command(policy, options, { client = true, anywhere = true })
@@ -126,9 +136,8 @@ local function discover_urls(policy, options)
 	local cluster, why = intended_cluster(f)
 	local urls = cluster and voter_urls(f, cluster) or {}
 	if cluster and urls[1] then
-		if not clusters.works(f, cluster.id) then
-			log.warn "this member list may be outdated, because no member has confirmed quorum; run etcd-bootstrap status"
-		end
+		local warning = doubt(f, cluster)
+		if warning then log.warn(warning .. "; run etcd-bootstrap status") end
 		return urls
 	end
 	urls = instance_urls(f, discovery.last(run), cluster)

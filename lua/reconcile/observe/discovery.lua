@@ -142,7 +142,7 @@ local function read(run, known, optional, part)
 		missing = guarded.copy(missing), deadline = began + machines.patience(run), acts = run.acts or nil,
 		standby = standby.is(run.policy) or nil, address = last_address(run), part = part,
 	}
-	local no_node = part and not fs.stat(run.policy.state_dir)
+	local no_node = part and not ask.standby and not fs.stat(run.policy.state_dir)
 	local _ <close> = (ask.standby or no_node) and standby.discovery { no_node = no_node }
 	local list, why, code = call_provider(run, known, ask, optional)
 	known.absent = code == "conflict" and (known.absent or began) or nil
@@ -184,7 +184,8 @@ function machines.await(run, asking, patience)
 end
 
 ---(waits) Returns the list, which has no `self` if it lacks this host. If this host has a state directory, a provider
----that was told its ID still fails then. The next `ask` gets the same result.
+---that was told its ID still fails then. The next `ask` gets the same result, unless the list is empty: a provider
+---explains that only to a node.
 ---@param run Run
 ---@param timeout number  seconds
 ---@return Inventory?
@@ -193,6 +194,10 @@ function machines.read_anywhere(run, timeout)
 	known.asking = task.spawn(read, run, known, false, true)
 	local list, why = machines.await(run, known.asking, timeout)
 	machines.stop(run)
+	if list and not list.instances[1] then
+		known.last = nil
+		return nil
+	end
 	known.asking = task.spawn(function() return list, why end)
 	return list
 end

@@ -14,15 +14,12 @@ local task = require "core.task"
 
 local unlisted_host = {}
 
--- (waits) The peer port is meant to keep clients out, so a failure there is no fault unless the client port has it too.
+-- (waits)
 ---@param run Run
 ---@param f Facts
 local function probe(run, f)
 	f.probes = {}
 	probes.ask(run, f, probes.targets(run, f, true))
-	for _, one in pairs(f.probes) do
-		one.peer_tls, one.peer_connect_error = nil, one.client_connect_error
-	end
 end
 
 -- (waits) Unlike a node that would join, this host takes a cluster with unlisted voters for the intended one, unless
@@ -44,6 +41,7 @@ end
 function unlisted_host.observe(run, timeout)
 	local inventory = discovery.read_anywhere(run, timeout)
 	if not inventory or inventory.self then return nil end
+	run.unlisted_host = true -- a firewall or a CA should keep it from the peer ports
 	---@type table  conclude.facts fills in the other fields
 	local f = {
 		now = math.floor(task.time()), clock = task.now(), inventory = inventory, desired = run.policy.size,

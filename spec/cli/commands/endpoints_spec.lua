@@ -46,6 +46,18 @@ describe("endpoints", function()
 		end)
 	end
 
+	it("gives the provider's own reason for an empty list, as status does", function()
+		local policy = ([[state_dir = %q, discover = function(ask)
+			if ask.part then return { self = false, instances = {} } end
+			return nil, "the service is not registered"
+		end]]):format(here:path "state")
+		local stdout, stderr, status = run(policy)
+		assert.same({ "", 1 }, { stdout, status })
+		assert.matches("the service is not registered", stderr)
+		assert.matches('"cause":"discovery%-failed"',
+			assert(proc.run { BINARY, "status", here:path "p.lua", "--json", timeout = 30 }).stdout)
+	end)
+
 	it("calls the provider once, whether or not it lists this host", function()
 		for _, self in ipairs { "false", '"127.0.9.1"' } do
 			local _, stderr = run(([[state_dir = %q, discover = function()

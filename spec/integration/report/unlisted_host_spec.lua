@@ -74,7 +74,7 @@ describe("a host that is not listed", function()
 		local recording = w.root .. "/recording"
 		local status, stdout, stderr = on_client(w, "a", "status", { "--record", recording })
 		assert.equal(0, status, stderr)
-		assert.matches("this host is not one of the instances\n\ncluster %x+: quorum, 1 member", stdout)
+		assert.matches("this host is not one of the instances[^\n]*\n\ncluster %x+: quorum, 1 member", stdout)
 		assert.not_matches("next step", stdout)
 		assert.same({ 0, stdout }, { table.unpack({ on_client(w, "a", "status", { "--replay", recording }) }, 1, 2) })
 		local object = json.decode((select(2, on_client(w, "a", "status", { "--json" }))))
@@ -94,9 +94,16 @@ describe("a host that is not listed", function()
 			w:boot(name)
 			w:must_work(name)
 		end
-		assert.same({ 0, urls(w, "a"), "" }, { on_client(w, "a x", "endpoints", o) })
+		assert.same({ 0, urls(w, "a"), "" }, { on_client(w, "a", "endpoints", o) })
+		local status, stdout, stderr = on_client(w, "a x y", "endpoints", o)
+		assert.same({ 0, urls(w, "a") }, { status, stdout })
+		assert.matches("has only 1 of 3 desired voters", stderr)
 		assert_fallback(w, "a b x", "it is unclear which cluster is meant: 2 clusters respond", o)
 		assert.equal(5, (on_client(w, "a b x", "status", o)))
+
+		o.policy.decide = "standby {}"
+		o.policy.discover = ("static { %q, %q, self = 'proxy' }"):format(w:address "a", w:address "b")
+		assert.equal(5, w:beside("client", "endpoints", o):exit())
 	end)
 
 	world.it("prints the listed address of a member that advertises another", function(w)
@@ -128,6 +135,21 @@ describe("a host that is not listed", function()
 			local status, stdout, stderr = on_client(w, "a b", "status", { "--json", etcd = etcd })
 			assert.same({ 0, {}, "" }, { status, causes(stdout), stderr })
 		end
-		assert_fallback(w, "a x", "the cluster cannot be asked: ", { etcd = settings "" })
+		assert_fallback(w, "a x", "the cluster cannot be asked: client port", { etcd = settings "" })
+		local status, stdout = on_client(w, "a b", "status", { etcd = settings "" })
+		assert.equal(1, status)
+		assert.matches("/none/s.crt.*next step: [^\n]*probe_cert", stdout)
+
+		w:kill "b"
+		world.wait(function() return not w:health "a" end, 30, "a has lost quorum")
+		for _, peer_port in ipairs { "2380", "2381" } do
+			etcd.peer_port = peer_port
+			local stderr
+			status, stdout, stderr = on_client(w, "a x", "endpoints", { etcd = etcd })
+			assert.same({ 0, urls(w, "a b") }, { status, stdout }, stderr)
+			assert.matches("no member has confirmed quorum", stderr)
+			status, stdout = on_client(w, "a b", "status", { "--json", etcd = etcd })
+			assert.same({ 3, { "no-quorum" } }, { status, causes(stdout) })
+		end
 	end)
 end)
