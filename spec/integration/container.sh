@@ -11,7 +11,7 @@ cannot() {
 	exit 125
 }
 
-unshare --mount --pid --fork --cgroup --uts true 2>/dev/null || cannot "no rights to unshare"
+unshare --mount --pid --fork --cgroup --uts --ipc true 2>/dev/null || cannot "no rights to unshare"
 [ -n "${OWN_MOUNTS:-}" ] || OWN_MOUNTS=1 exec unshare --mount "$0" "$dir" "$@"
 
 # A group for it, out of which it does not see.
@@ -31,7 +31,7 @@ trap leave EXIT
 trap 'exit 0' TERM
 echo $$ >"$group/cgroup.procs"
 
-unshare --mount --pid --fork --kill-child --mount-proc --cgroup --uts "$@" &
+unshare --mount --pid --fork --kill-child --mount-proc --cgroup --uts --ipc "$@" &
 until pgrep -P $! >"$dir/pid.new"; do
 	kill -0 $! || cannot "it has ended"
 	sleep 0.05

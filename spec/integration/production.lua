@@ -1,10 +1,15 @@
 -- Nodes with a real systemd and the packaged unit, and the commands of a documentation page to run on them.
+-- `set_up` makes them the cluster of the production guide: mutual TLS, the packaged unit, user etcd.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
+local fs = require "core.fs"
 local systemd = require "spec.integration.systemd"
 local world = require "spec.integration.world"
 
-local production = {}
+local production = { CACHE = os.getenv "ETCD_BOOTSTRAP_CACHE" or os.getenv "HOME" .. "/.cache/etcd-bootstrap" }
+
+local GUIDE = "docs/guides/production.md"
+local ISSUE = 'tls = { issue = { ca_cert = pki .. "ca.crt", ca_key = pki .. "ca.key" } },'
 
 ---Returns the path of a program on PATH.
 function production.which(program)
@@ -19,7 +24,9 @@ local function boot(w, index, programs)
 	world.succeed("mkdir", "-p", units .. "etcd-bootstrap.service.d", w.root .. "/mnt")
 	world.succeed("cp", "tools/packaging/etcd-bootstrap.service", units)
 	local links = {}
-	for name, default in pairs { etcd = world.etcd, etcdctl = "etcdctl", etcdutl = "etcdutl" } do
+	-- Debian 13's etcdutl is first on PATH, and too old to restore. The packages ship the one that tools/go builds.
+	local built = production.CACHE .. "/bin/etcdutl"
+	for name, default in pairs { etcd = world.etcd, etcdctl = "etcdctl", etcdutl = fs.stat(built) and built or "etcdutl" } do
 		table.insert(links, node.dir .. "/" .. name)
 		world.succeed("ln", "-s", production.which(programs[name] or default), links[#links])
 	end
@@ -104,6 +111,102 @@ function production.read(w, path, heading)
 		if language == "console" then table.insert(steps, step(block:match "%$ (.-\n)")) end
 	end
 	return steps, page:match "```lua\n(.-)```"
+end
+
+---Like `read`, for a page in docs/runbooks.
+function production.read_runbook(w, name, heading)
+	return production.read(w, ("docs/runbooks/%s.md"):format(name), heading)
+end
+
+---Returns the steps of a runbook, or of one of its sections, as separate values.
+function production.steps(w, name, heading)
+	return table.unpack((production.read_runbook(w, name, heading)))
+end
+
+---Like gsub, but fails if nothing matches.
+function production.replaced(text, pattern, replacement)
+	local result, count = text:gsub(pattern, replacement)
+	assert.is_true(count > 0, pattern)
+	return result
+end
+
+---Edits the policy on every node that it lists, without reloading it.
+function production.edit(nodes, pattern, replacement)
+	nodes.policy = production.replaced(nodes.policy, pattern, replacement)
+	for _, node in ipairs(nodes) do
+		if nodes.policy:find(node.address, 1, true) then production.install_policy(node, nodes.policy) end
+	end
+end
+
+---Repeats a script until its output matches.
+function production.await_output(node, script, pattern)
+	world.wait(function()
+		local output = node.try(script)
+		return output:find(pattern), output
+	end, 30, ("%s prints %s"):format(script, pattern), 0.3)
+end
+
+---Waits until exactly these nodes are the voters, and each serves the key that was written at the start.
+function production.await_cluster(w, ...)
+	local nodes, addresses = { ... }, {}
+	for index, node in ipairs(nodes) do
+		addresses[index] = node.address
+		w:must_get(node.name, "greeting", "hello")
+	end
+	return world.wait(function()
+		local members, why = w:members(nodes[1].name)
+		return members and members.waiting == 0 and members.names == table.concat(addresses, " ") and members, why
+	end, 30, "the voters are " .. table.concat(addresses, " "))
+end
+
+---Follows the guide on the first three nodes, with shorter timers.  `prepare` is called before they start.
+---If `nodes.dns_name` is set, the certificates of these and of later nodes cover it.
+function production.set_up(w, nodes, prepare)
+	local guide, policy = production.read(w, GUIDE)
+	local certificates, configure, start, verify, backup, _, use_etcdctl = table.unpack(guide)
+	certificates.script = production.replaced(certificates.script, '"$node"', "%0 " .. (nodes.dns_name or ""))
+	certificates(nodes[1], w.root)
+	for index = 1, 3 do configure(nodes[index], production.copy_certificates(w, nodes[index])) end
+	nodes.policy = production.replaced(policy, "keep = {", "%0 interval = 1, lease = 3,")
+	production.edit(nodes, "return {", "%0 interval = 0.5, decide = steady { evict_after = 2 },")
+	if prepare then prepare() end
+	for index = 1, 3 do start(nodes[index]) end
+	nodes[1].sh(verify.script)
+	for _, node in ipairs(nodes) do
+		node.profile = nodes[1].sh(use_etcdctl.script:match "^.*export .-\n" .. "export -p | grep ETCDCTL_")
+	end
+	w.scheme, w.tls = "https", { ca = w.root .. "/ca.crt", cert = w.root .. "/client.crt", key = w.root .. "/client.key" }
+	w:must_put(nodes[1].name, "greeting", "hello")
+	backup(nodes[1])
+	return table.unpack(nodes)
+end
+
+---Makes the nodes issue their own certificates. Call it before they start.
+function production.issue_certificates(w, nodes)
+	for _, node in ipairs(nodes) do
+		node.sh("rm /etc/etcd/pki/*; install -g etcd -m 0640 ca.crt ca.key /etc/etcd/pki", w.root)
+	end
+	production.edit(nodes, "tls = %b{},", ISSUE)
+end
+
+---Sets up a node whose policy has been written, as the guide says for a later node.
+function production.add_node(w, nodes, node)
+	local _, configure, start = table.unpack((production.read(w, GUIDE)))
+	node.sh(("rm -f %s.*; etcd-bootstrap cert node %s %s ."):format(node.address, node.address, nodes.dns_name or ""), w.root)
+	configure(node, production.copy_certificates(w, node))
+	production.install_policy(node, nodes.policy)
+	start(node)
+end
+
+---Kills the service and its etcd.
+function production.power_off(node)
+	node.sh "systemctl kill --signal=KILL etcd-bootstrap; systemctl stop etcd-bootstrap"
+end
+
+---Kills the service, and deletes its data and state.
+function production.lose_disk(node)
+	production.power_off(node)
+	node.sh "rm -r /var/lib/etcd /var/lib/etcd.state"
 end
 
 return production

@@ -7,98 +7,13 @@ local production = require "spec.integration.production"
 local tasks = require "util.task"
 local world = require "spec.integration.world"
 
-local GUIDE = "docs/guides/production.md"
-local ISSUE = 'tls = { issue = { ca_cert = pki .. "ca.crt", ca_key = pki .. "ca.key" } },'
-
-local function read_runbook(w, name, heading)
-	return production.read(w, ("docs/runbooks/%s.md"):format(name), heading)
-end
-
-local function steps(w, name, heading)
-	return table.unpack((read_runbook(w, name, heading)))
-end
-
-local function replaced(text, pattern, replacement)
-	local result, count = text:gsub(pattern, replacement)
-	assert.is_true(count > 0, pattern)
-	return result
-end
-
--- Edits the policy on every node that it lists, without reloading it.
-local function edit(nodes, pattern, replacement)
-	nodes.policy = replaced(nodes.policy, pattern, replacement)
-	for _, node in ipairs(nodes) do
-		if nodes.policy:find(node.address, 1, true) then production.install_policy(node, nodes.policy) end
-	end
-end
-
-local function await_output(node, script, pattern)
-	world.wait(function()
-		local output = node.try(script)
-		return output:find(pattern), output
-	end, 30, ("%s prints %s"):format(script, pattern), 0.3)
-end
+local add_node, edit, set_up = production.add_node, production.edit, production.set_up
+local await_cluster, await_output = production.await_cluster, production.await_output
+local lose_disk, power_off = production.lose_disk, production.power_off
+local read_runbook, replaced, steps = production.read_runbook, production.replaced, production.steps
 
 local function await_exit(node)
 	await_output(node, "systemctl is-active etcd-bootstrap", "^inactive")
-end
-
--- Waits until exactly these nodes are the voters, and each serves the key that was written at the start.
-local function await_cluster(w, ...)
-	local nodes, addresses = { ... }, {}
-	for index, node in ipairs(nodes) do
-		addresses[index] = node.address
-		w:must_get(node.name, "greeting", "hello")
-	end
-	return world.wait(function()
-		local members, why = w:members(nodes[1].name)
-		return members and members.waiting == 0 and members.names == table.concat(addresses, " ") and members, why
-	end, 30, "the voters are " .. table.concat(addresses, " "))
-end
-
--- Follows the guide on the first three nodes, with shorter timers.  `prepare` is called before they start.
-local function set_up(w, nodes, prepare)
-	local guide, policy = production.read(w, GUIDE)
-	local certificates, configure, start, verify, backup, _, use_etcdctl = table.unpack(guide)
-	certificates(nodes[1], w.root)
-	for index = 1, 3 do configure(nodes[index], production.copy_certificates(w, nodes[index])) end
-	nodes.policy = replaced(policy, "keep = {", "%0 interval = 1, lease = 3,")
-	edit(nodes, "return {", "%0 interval = 0.5, decide = steady { evict_after = 2 },")
-	if prepare then prepare() end
-	for index = 1, 3 do start(nodes[index]) end
-	nodes[1].sh(verify.script)
-	for _, node in ipairs(nodes) do
-		node.profile = nodes[1].sh(use_etcdctl.script:match "^.*export .-\n" .. "export -p | grep ETCDCTL_")
-	end
-	w.scheme, w.tls = "https", { ca = w.root .. "/ca.crt", cert = w.root .. "/client.crt", key = w.root .. "/client.key" }
-	w:must_put(nodes[1].name, "greeting", "hello")
-	backup(nodes[1])
-	return table.unpack(nodes)
-end
-
-local function issue_certificates(w, nodes)
-	for _, node in ipairs(nodes) do
-		node.sh("rm /etc/etcd/pki/*; install -g etcd -m 0640 ca.crt ca.key /etc/etcd/pki", w.root)
-	end
-	edit(nodes, "tls = %b{},", ISSUE)
-end
-
--- Sets up a node whose policy has been written, as the guide says for a later node.
-local function add_node(w, nodes, node)
-	local _, configure, start = table.unpack((production.read(w, GUIDE)))
-	node.sh(("rm -f %s.*; etcd-bootstrap cert node %s ."):format(node.address, node.address), w.root)
-	configure(node, production.copy_certificates(w, node))
-	production.install_policy(node, nodes.policy)
-	start(node)
-end
-
-local function power_off(node)
-	node.sh "systemctl kill --signal=KILL etcd-bootstrap; systemctl stop etcd-bootstrap"
-end
-
-local function lose_disk(node)
-	power_off(node)
-	node.sh "rm -r /var/lib/etcd /var/lib/etcd.state"
 end
 
 local function start(node)
@@ -331,7 +246,7 @@ end
 
 local function recover_and_restore(w, issued)
 	local nodes <close> = production.boot(w, 3)
-	local a, b, c = set_up(w, nodes, issued and function() issue_certificates(w, nodes) end)
+	local a, b, c = set_up(w, nodes, issued and function() production.issue_certificates(w, nodes) end)
 	local seen = { [await_cluster(w, a, b, c).cluster_id] = true }
 	local function await_new_cluster()
 		local id = await_cluster(w, a, b, c).cluster_id
