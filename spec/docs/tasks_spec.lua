@@ -38,6 +38,13 @@ describe("the README leads in at most 3,000 words to", function()
 	end)
 end)
 
+describe("the guide to etcd's clients", function()
+	it("has at most 900 words", function()
+		local total = words "docs/guides/clients.md"
+		assert(total <= 900, ("it has %d words"):format(total))
+	end)
+end)
+
 -- Saves the files of a guide in a new directory. Returns that, and the commands of the guide's whole example.
 local function save_files(guide)
 	local here, page = scratch.new(), assert(fs.read(("docs/guides/%s.md"):format(guide)))
