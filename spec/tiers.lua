@@ -133,8 +133,8 @@ return {
 		about = "Patroni and PostgreSQL under a SQL writer, through maintenance, replacements, a rollback and outages",
 		needs = { deps = { "clients", "dns", "systemd" }, go = { "etcdutl", "etcd-3.5", "etcd-3.6" } },
 		sources = { "docs/guides/clients.md", "docs/guides/production.md", "docs/runbooks/", "lua/cli/commands/endpoints.lua",
-			"lua/operations/", "lua/registrars/", "lua/restore/", "lua/supervisor/", "lua/tls/", "spec/integration/clients/",
-			"spec/integration/production.lua" },
+			"lua/reconcile/observe/unlisted_host.lua", "lua/operations/", "lua/registrars/", "lua/restore/", "lua/supervisor/",
+			"lua/tls/", "spec/integration/clients/", "spec/integration/production.lua" },
 		specs = { "integration/clients/" },
 	},
 	{
