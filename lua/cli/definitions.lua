@@ -100,8 +100,8 @@ definitions.commands = {
 		name = "status", summary = "show members, instances, and DNS or load balancer entries",
 		description = "Lists each member's role, health, version, database size, alarms and Raft lag (entries "
 			.. "behind the leader). Exits with status 0 if this node's cluster has quorum, 3 if not, "
-			.. "5 on split brain, and 1 if it cannot discover any node or read etcd's credentials. It also works on a host that "
-			.. "is not listed, unless that has a state directory.",
+			.. "5 on split brain, and 1 if it cannot discover any node or read etcd's credentials. A host that is not listed "
+			.. "can run it too, if it has no state directory.",
 		policy = "load", reports = true, options = "json timeout record replay trace",
 		example = "status --json",
 	},
@@ -124,8 +124,9 @@ definitions.commands = {
 	{
 		name = "endpoints", summary = "print the client URLs, or settings for etcdctl or kubeadm",
 		description = "Prints the DNS name that the policy key `register` publishes, if any. Otherwise it prints the voting "
-			.. "members, also on a host that is not listed. If it cannot ask the cluster, or cannot tell which one is meant, "
-			.. "it warns and prints the provider's instances. On a listed node, it exits with status 5 on split brain.",
+			.. "members, also on a host that is not listed. If it cannot query the cluster, or cannot tell which one is meant, "
+			.. "it warns and prints the provider's instances. On split brain, a listed node or a standby with `self` exits "
+			.. "with status 5 instead.",
 		policy = "load", options = "format timeout",
 		example = "endpoints --format kubeadm",
 	},

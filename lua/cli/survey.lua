@@ -1,5 +1,6 @@
 -- survey.lua - the read-only view of the cluster that `status` and `diagnose` print.
 -- SPDX-License-Identifier: MIT
+local certificates = require "etcd.certificates"
 local clusters = require "facts.clusters"
 local exit = require "reconcile.exit"
 local host = require "report.host"
@@ -35,7 +36,7 @@ end
 
 local function inspect_host(run, f, unreadable)
 	local on_node = not f.unlisted_host
-	if not on_node then unreadable = permissions.unusable_client_files(run.policy.etcd) end
+	if not on_node then unreadable = certificates.unusable_for_clients(run.policy.etcd, task.time()) end
 	f.supervisor, unreadable = on_node and supervisor.read(run) or nil, blame_credentials(f, unreadable)
 	if not unreadable then operation_lock.observe(run, f) end
 	if not on_node then

@@ -205,4 +205,16 @@ function certificates.tell(set, now, report)
 	return broken
 end
 
+---Like `tell`, for only the files with which the client port is queried.
+---@param set PolicyEtcd
+---@param now number  Unix time
+---@return string?
+function certificates.unusable_for_clients(set, now)
+	local tls = set.tls
+	local used = tls.probe_cert and { probe_cert = tls.probe_cert, probe_key = tls.probe_key }
+		or { cert = tls.cert, key = tls.key }
+	used.ca = tls.ca
+	return certificates.tell({ tls = used, password_file = set.password_file }, now)
+end
+
 return certificates

@@ -49,8 +49,8 @@ local ALWAYS_LOCAL = tables.set "0.0.0.0 :: ::1"
 local WAL_FILE_SIZE = 64e6 -- bytes; etcd exits if it cannot allocate the next one
 local MIN_BYTES = 1e6
 local MIN_INODES = 8 -- not 1, because an etcd that exits for lack of inodes releases those of its temporary files
-local CLIENT_FILES = "let this user read the CA file, the certificate and any password file that the policy names. "
-	.. "For a client's certificate, set `etcd.tls.probe_cert` and `etcd.tls.probe_key`"
+local CLIENT_FILES = "give this host the CA file, the certificate and any password file that the policy names, and "
+	.. "let this user read them. For a client's certificate, set `etcd.tls.probe_cert` and `etcd.tls.probe_key`"
 
 local function locate_pause_file(found, by)
 	found.pause = by.policy.state_dir .. "/pause"

@@ -278,17 +278,6 @@ function permissions.unreadable_credentials(set)
 	return paths[1] and ("cannot read %s: Permission denied"):format(table.concat(paths, ", "))
 end
 
----Returns why a host that is no node cannot read the files for etcd's client port. It may simply lack them.
----@param set PolicyEtcd
----@return string?
-function permissions.unusable_client_files(set)
-	local tls = certificates.for_clients(set.tls)
-	for _, path in ipairs { tls.ca or false, tls.cert or false, tls.key or false, set.password_file } do
-		local message = path and select(2, fs.read(path))
-		if message then return message end
-	end
-end
-
 ---Describes a denial, and how to remove it.
 ---@param one Denial
 ---@return string detail, string advice

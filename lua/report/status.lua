@@ -250,7 +250,8 @@ function overview.text(f, registered, paint, found)
 		add(cluster_line(f, cluster, paint) .. overview.ownership(f, cluster))
 		for _, line in ipairs(terminal.columns(member_table(f, cluster), paint)) do add("  " .. line) end
 		local voters = #facts.voters(cluster)
-		local note = voters >= (f.desired or 0) and health.even_size(voters) -- a smaller cluster is still growing
+		local is_changing = f.desired and (voters < f.desired or f.resize and voters > f.desired)
+		local note = not is_changing and health.even_size(voters)
 		if note then add("  note: " .. note) end
 		if cluster.origin then add("  " .. one_line(origin_line(cluster.origin))) end
 	end

@@ -399,7 +399,7 @@ describe("etcd.probe", function()
 			{ function(p)
 				leaderless(p)
 				p.client["/v3/cluster/member/list"] = page('{"message":"etcdserver: user name is empty","code":3}', 400)
-			end, "unknown", "^client port [^;]*etcd is not healthy$" },
+			end, "unknown", "^client port [^;]*not healthy, and does not list its members$" },
 			{ function(p) p.client = { ["*"] = page("", 403) } end, "unknown", "^client port .*status 403" },
 		}
 		for i, case in ipairs(cases) do

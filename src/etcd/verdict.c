@@ -160,7 +160,8 @@ static void prefer_client_port(struct target *t)
 
 	if (t->leaderless) {
 		if (client->outcome != FINE)
-			snprintf(client->why, sizeof client->why, "etcd is not healthy");
+			snprintf(client->why, sizeof client->why,
+			    "etcd responds, but is not healthy, and does not list its members");
 		client->outcome = UNHEALTHY;
 		client->code = "quorum";
 		t->login = t->learner = false;

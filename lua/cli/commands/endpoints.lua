@@ -75,7 +75,7 @@ local function intended_cluster(f)
 	if own and not (f.clusters[2] and f.unlisted_host) then return own end
 	if not f.clusters[1] then
 		local obstacle = clusters.obstacle(f)
-		return nil, obstacle and "the cluster cannot be asked: " .. obstacle or "no member responds"
+		return nil, obstacle and "the cluster cannot be queried: " .. obstacle or "no etcd has returned its member list"
 	end
 	return nil, "it is unclear which cluster is meant: " .. ((f.partial_list or {}).fault
 		or f.clusters[2] and #f.clusters .. " clusters respond" or "the one that responds is not this node's")
@@ -118,10 +118,11 @@ end
 ---@return string?
 local function doubt(f, cluster)
 	if not clusters.works(f, cluster.id) then return "no member has confirmed quorum, so this list may be outdated" end
-	local count = #clusters.voters(cluster)
-	if not f.unlisted_host or count >= clusters.majority(f.desired or 0) then return nil end
-	return ("the cluster that responds has only %d of %d desired voters, so it may be another one, or still be growing")
-		:format(count, f.desired)
+	if not f.unlisted_host then return nil end
+	local count, expected = #clusters.voters(cluster), f.desired or #clusters.founders(f.inventory)
+	if count >= clusters.majority(expected) then return nil end
+	return ("the cluster that responds has only %d of %d expected voters, so it may be another one, or still be growing")
+		:format(count, expected)
 end
 
 -- (waits) Returns the URLs of the voters, or else of the instances; or nil and the exit status.

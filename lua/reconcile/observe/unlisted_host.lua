@@ -10,16 +10,23 @@ local multihomed = require "reconcile.observe.multihomed"
 local neighbours = require "facts.neighbours"
 local partial_list = require "reconcile.observe.partial_list"
 local probes = require "reconcile.observe.probes"
+local tables = require "util.tables"
 local task = require "core.task"
 
 local unlisted_host = {}
 
--- (waits)
+-- (waits) A learner lists the members only at its peer port, so by itself it shows no more than that its cluster works.
 ---@param run Run
 ---@param f Facts
 local function probe(run, f)
 	f.probes = {}
 	probes.ask(run, f, probes.targets(run, f, true))
+	if tables.any(f.probes, function(one) return one.members end) then return end
+	for _, one in pairs(f.probes) do
+		if one.verdict == "learner" then
+			one.verdict, one.healthy, one.why = "unknown", true, "a learner does not tell clients the members; list a voter"
+		end
+	end
 end
 
 -- (waits) Unlike a node that would join, this host takes a cluster with unlisted voters for the intended one, unless

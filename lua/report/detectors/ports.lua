@@ -67,6 +67,9 @@ local FIREWALL = "make sure that TCP ports %d and %d are open between the nodes 
 local CLIENTS_DROPPED = "etcd responds on its peer port. Run `etcd-bootstrap status` on NODES to check whether it "
 	.. "accepts new clients. If it does, " .. FIREWALL
 
+local FROM_OUTSIDE = "check that etcd runs on NODES, that the list has their current addresses, and that this host may "
+	.. "connect to their TCP port %d"
+
 -- By how the connections fail, and then by the number of ports. The likelier cause comes first.
 local PORT_ADVICE = {
 	refused = {
@@ -89,6 +92,7 @@ local function add_group(f, group, add)
 		names, refused and "are refused" or "do not get through",
 		hidden and ", so this node cannot tell whether the cluster has quorum" or "")
 	local text = failed.clients_dropped and CLIENTS_DROPPED or PORT_ADVICE[failed.how][#failed]
+	if f.unlisted_host then text = FROM_OUTSIDE end
 	local step = text:format(table.unpack(group.both)):gsub("NODES", { NODES = names })
 	local problem = add(refused and failed[2] and "port-closed" or "port-filtered", detail, step)
 	if hidden then problem.severity = "critical" end

@@ -1,6 +1,7 @@
 -- `endpoints` and `status` on a host that is none of the instances, such as a client's.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
+local cluster = require "spec.integration.cluster"
 local fs = require "core.fs"
 local json = require "core.json"
 local kept = require "spec.integration.kept"
@@ -65,8 +66,10 @@ describe("a host that is not listed", function()
 		status, stdout = on_client(w, "a b c", "status", { "--json" })
 		assert.same({ 3, { "no-quorum" } }, { status, causes(stdout) })
 		w:kill "a"
-		assert_fallback(w, "a b c", "no member responds")
-		assert.equal(3, (on_client(w, "a b c", "status")))
+		assert_fallback(w, "a b c", "no etcd has returned its member list")
+		status, stdout = on_client(w, "a b c", "status")
+		assert.equal(3, status)
+		assert.matches("next step: [^\n]*this host may connect to their TCP port 2379\n", stdout)
 	end)
 
 	world.it("shows the status, and is advised to join only if it has a state directory", function(w)
@@ -97,7 +100,7 @@ describe("a host that is not listed", function()
 		assert.same({ 0, urls(w, "a"), "" }, { on_client(w, "a", "endpoints", o) })
 		local status, stdout, stderr = on_client(w, "a x y", "endpoints", o)
 		assert.same({ 0, urls(w, "a") }, { status, stdout })
-		assert.matches("has only 1 of 3 desired voters", stderr)
+		assert.matches("has only 1 of 3 expected voters", stderr)
 		assert_fallback(w, "a b x", "it is unclear which cluster is meant: 2 clusters respond", o)
 		assert.equal(5, (on_client(w, "a b x", "status", o)))
 
@@ -110,6 +113,17 @@ describe("a host that is not listed", function()
 		w.etcd.listen = ("{ client = { %q, %q }, peer = { %q } }"):format(w:client "a", w:client "public", w:peer "a")
 		w:founded "a"
 		assert.same({ 0, urls(w, "public"), "" }, { on_client(w, "public", "endpoints") })
+	end)
+
+	world.it("does not report a loss of quorum if it reaches only a learner's client port", function(w)
+		w:founded "a"
+		world.wait(function() return cluster.add(w:client "a", w:peer "b", true) end, 30, "b is added")
+		w:process("b", { world.etcd, "--name=b", "--data-dir", w:machine("b").data, "--initial-cluster-state=existing",
+			"--initial-cluster", ("a=%s,b=%s"):format(w:peer "a", w:peer "b"), "--initial-advertise-peer-urls", w:peer "b",
+			"--listen-peer-urls", w:peer "b", "--listen-client-urls", w:client "b", "--advertise-client-urls", w:client "b" })
+		w:must_work "b"
+		assert.same({ 0, urls(w, "a"), "" }, { on_client(w, "a b", "endpoints", { etcd = { peer_port = "2381" }, policy = { size = "1" } }) })
+		assert.same({ "probe-failed" }, causes((select(2, on_client(w, "b", "status", { "--json", etcd = { peer_port = "2381" } })))))
 	end)
 
 	world.it("does not print a neighbour's cluster that an outdated address leads to", function(w)
@@ -135,10 +149,14 @@ describe("a host that is not listed", function()
 			local status, stdout, stderr = on_client(w, "a b", "status", { "--json", etcd = etcd })
 			assert.same({ 0, {}, "" }, { status, causes(stdout), stderr })
 		end
-		assert_fallback(w, "a x", "the cluster cannot be asked: client port", { etcd = settings "" })
+		assert_fallback(w, "a x", "the cluster cannot be queried: client port", { etcd = settings "" })
 		local status, stdout = on_client(w, "a b", "status", { etcd = settings "" })
 		assert.equal(1, status)
 		assert.matches("/none/s.crt.*next step: [^\n]*probe_cert", stdout)
+		status, stdout = on_client(w, "a b", "status",
+			{ etcd = settings(("probe_cert = %q, probe_key = %q"):format(ca .. "/app.crt", w.tls.key)) })
+		assert.equal(1, status)
+		assert.matches("the private key does not match", stdout)
 
 		w:kill "b"
 		world.wait(function() return not w:health "a" end, 30, "a has lost quorum")
