@@ -232,4 +232,18 @@ function Database:switch_over()
 	self:check_rows()
 end
 
+---Stops replication, and waits until the primary has committed rows that the replica cannot receive.
+function Database:stop_replication()
+	patroni.sql(self.primary, "ALTER ROLE replicator NOLOGIN")
+	patroni.sql(self.primary, "SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
+	patroni.await(self.primary, "SELECT count(*) = 0 FROM pg_stat_replication")
+	assert.not_same({}, patroni.missing(self.replica, self:await_commits()))
+end
+
+---Undoes `stop_replication`, once the primary is writable.
+function Database:allow_replication()
+	patroni.await(self.primary, "SELECT NOT pg_is_in_recovery()")
+	patroni.sql(self.primary, "ALTER ROLE replicator LOGIN")
+end
+
 return patroni

@@ -14,14 +14,6 @@ local function back_up_and_switch_over(w, node, database)
 	return function() roll_back(node) end
 end
 
--- Returns once the primary has committed rows that the replica cannot receive.
-local function stop_replication(database)
-	patroni.sql(database.primary, "ALTER ROLE replicator NOLOGIN")
-	patroni.sql(database.primary, "SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
-	patroni.await(database.primary, "SELECT count(*) = 0 FROM pg_stat_replication")
-	assert.not_same({}, patroni.missing(database.replica, database:await_commits()))
-end
-
 local function follow_guide(w, database, roll_back)
 	local stop, list, start = patroni.steps(w, "Around a restore")
 	stop(database.replica)
@@ -52,18 +44,17 @@ describe("a rollback to before a switchover", function()
 
 	world.it("loses no row with the guide's steps if replication had stopped", with_database(function(w, node, database)
 		local roll_back = back_up_and_switch_over(w, node, database)
-		stop_replication(database)
+		database:stop_replication()
 		follow_guide(w, database, roll_back)
 		database:await_contact(node)
-		patroni.await(database.primary, "SELECT NOT pg_is_in_recovery()")
-		patroni.sql(database.primary, "ALTER ROLE replicator LOGIN")
+		database:allow_replication()
 		database:check_rows()
 		assert.not_matches("promoted self", patroni.log(database.replica))
 	end))
 
 	world.it("promotes the former primary and loses rows without those steps", with_database(function(w, node, database)
 		local roll_back = back_up_and_switch_over(w, node, database)
-		stop_replication(database)
+		database:stop_replication()
 		local committed = database:committed()
 		roll_back()
 		patroni.await(database.replica, "SELECT NOT pg_is_in_recovery()")
