@@ -235,8 +235,8 @@ end
 local function warn_of_v2_keys(via, name, version)
 	local url = (etcd_version.minor(version) or 0) < 6 and v2_api.find(via)
 	if not url then return end
-	log.warn(("backup %s lacks any keys of the v2 API, which etcd serves at %s: etcd's snapshots hold only v3 keys, so "
-		.. "a restore loses the others. Move the v2 clients to the v3 API, or save their keys separately"):format(name, url))
+	log.warn(("backup %s lacks any keys of the v2 API, which etcd serves at %s. A snapshot holds only v3 keys, so a "
+		.. "restore loses the v2 keys. Move the v2 clients to the v3 API, or save their keys separately"):format(name, url))
 end
 
 ---Returns the warning for a cluster whose store has a fork.
