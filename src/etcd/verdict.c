@@ -62,6 +62,8 @@ static const char *judge(lua_State *L, struct target *t)
 		return "no-quorum";
 	if (t->peer.outcome == REFUSED && (t->client.outcome == REFUSED || !*t->client_url))
 		return "refused";
+	if (t->op->peer_optional && t->client.outcome == REFUSED && !t->peer_listed && !t->misnamed)
+		return "refused";
 	return "unknown";
 }
 

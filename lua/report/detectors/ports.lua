@@ -50,6 +50,7 @@ end
 -- One refused port counts only if etcd responds on the other, since a waiting supervisor opens only the peer port.
 local function blocked_ports(f, probe)
 	local peer, client = failure(probe, "peer"), failure(probe, "client")
+	if f.unlisted_host and not probe.cluster_id then peer = client end -- the peer port may be closed to this host
 	local peer_port, client_port = port(probe.peer_url), port(probe.client_url)
 	if not peer_port or not client_port or probe.responder or probe.blocked then return nil end
 	if peer == client then
@@ -88,7 +89,8 @@ local PORT_ADVICE = {
 local function add_group(f, group, add)
 	local failed, names = group.failed, advice.names(group)
 	local refused, hidden = failed.how == "refused", ports.hide_quorum(f)
-	local detail = ("connections to port%s %s of %s %s%s"):format(failed[2] and "s" or "", table.concat(failed, " and "),
+	local shown = f.unlisted_host and { failed[1] } or failed
+	local detail = ("connections to port%s %s of %s %s%s"):format(shown[2] and "s" or "", table.concat(shown, " and "),
 		names, refused and "are refused" or "do not get through",
 		hidden and ", so this node cannot tell whether the cluster has quorum" or "")
 	local text = failed.clients_dropped and CLIENTS_DROPPED or PORT_ADVICE[failed.how][#failed]
