@@ -28,8 +28,10 @@ local REGISTRAR_TIMEOUT = 5 -- seconds
 -- Every failed probe would name the unreadable files again.
 local function blame_credentials(f, unreadable)
 	if not unreadable or (clusters.own(f) or {}).quorum or not clusters.obstacle(f) then return nil end
+	local why = f.unlisted_host and "this host's credentials for etcd are unusable"
+		or "this user cannot read the credentials for etcd"
 	for _, probe in pairs(f.probes) do
-		if clusters.is_rejected(probe) then probe.why = "this user cannot read the credentials for etcd" end
+		if clusters.is_rejected(probe) then probe.why = why end
 	end
 	return next(f.probes) and unreadable
 end

@@ -184,14 +184,19 @@ local function instance_table(f)
 	return cells
 end
 
+-- A host that cannot reach the peer ports may see a cluster through a node that does not list the members.
+local function lacks_members(f, cluster)
+	return f.unlisted_host and not cluster.members[1]
+end
+
 local function cluster_line(f, cluster, paint)
 	local quorum = cluster.quorum and paint("quorum", "green")
 		or (facts.unseen(f, cluster.id) or ports.hide_quorum(f) or tls.hides_quorum(f))
 			and paint("quorum unknown", "yellow")
 		or paint("no quorum", "red")
-	return ("cluster %s: %s, %s, leader %s, version %s"):format(etcd.hex(cluster.id), quorum,
-		plans.count(#cluster.members, "member"), cluster.leader and etcd.hex(cluster.leader) or "unknown",
-		one_line(overview.version(f, cluster) or "unknown"))
+	local members = lacks_members(f, cluster) and "members unknown" or plans.count(#cluster.members, "member")
+	return ("cluster %s: %s, %s, leader %s, version %s"):format(etcd.hex(cluster.id), quorum, members,
+		cluster.leader and etcd.hex(cluster.leader) or "unknown", one_line(overview.version(f, cluster) or "unknown"))
 end
 
 -- A cluster is absent only if every node says so.
@@ -248,7 +253,8 @@ function overview.text(f, registered, paint, found)
 	add ""
 	for _, cluster in ipairs(f.clusters) do
 		add(cluster_line(f, cluster, paint) .. overview.ownership(f, cluster))
-		for _, line in ipairs(terminal.columns(member_table(f, cluster), paint)) do add("  " .. line) end
+		local rows = lacks_members(f, cluster) and {} or terminal.columns(member_table(f, cluster), paint)
+		for _, line in ipairs(rows) do add("  " .. line) end
 		local voters = #facts.voters(cluster)
 		local is_changing = f.desired and (voters < f.desired or f.resize and voters > f.desired)
 		local note = not is_changing and health.even_size(voters)

@@ -147,7 +147,7 @@ local function discover_urls(policy, options)
 			or "no etcd nodes were discovered; check that the policy key discover selects this cluster's nodes")
 	end
 	log.warn("printing the provider's instances, which may differ from the members, because "
-		.. (why or "no voter's client URL is known yet"))
+		.. (why or clusters.obstacle(f) or "no voter's client URL is known yet"))
 	return urls
 end
 

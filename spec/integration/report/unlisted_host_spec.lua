@@ -123,7 +123,11 @@ describe("a host that is not listed", function()
 			"--listen-peer-urls", w:peer "b", "--listen-client-urls", w:client "b", "--advertise-client-urls", w:client "b" })
 		w:must_work "b"
 		assert.same({ 0, urls(w, "a"), "" }, { on_client(w, "a b", "endpoints", { etcd = { peer_port = "2381" }, policy = { size = "1" } }) })
-		assert.same({ "probe-failed" }, causes((select(2, on_client(w, "b", "status", { "--json", etcd = { peer_port = "2381" } })))))
+		local closed = { peer_port = "2381" }
+		assert.same({ "probe-failed" }, causes((select(2, on_client(w, "b", "status", { "--json", etcd = closed })))))
+		assert.matches("\ncluster %x+: quorum unknown, members unknown, [^\n]*\n$",
+			(select(2, on_client(w, "b", "status", { etcd = closed }))))
+		assert_fallback(w, "b", "a learner does not tell clients the members", { etcd = closed })
 	end)
 
 	world.it("does not print a neighbour's cluster that an outdated address leads to", function(w)
@@ -157,6 +161,7 @@ describe("a host that is not listed", function()
 			{ etcd = settings(("probe_cert = %q, probe_key = %q"):format(ca .. "/app.crt", w.tls.key)) })
 		assert.equal(1, status)
 		assert.matches("the private key does not match", stdout)
+		assert.not_matches("cannot read", stdout)
 
 		w:kill "b"
 		world.wait(function() return not w:health "a" end, 30, "a has lost quorum")
