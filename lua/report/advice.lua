@@ -27,6 +27,16 @@ local MAX_NAMES = 5
 
 advice.RESUME = "run `etcd-bootstrap resume`"
 advice.READ_LOG = "the cause is unknown: read the service's log on this node"
+advice.CLIENT_FILES = "give this host the cluster's CA file, a valid certificate with its key, and any password file "
+	.. "that the policy names, all readable by this user. For a client's certificate, set `etcd.tls.probe_cert` and "
+	.. "`etcd.tls.probe_key`"
+
+---Returns the words for the machine on which the command runs.
+---@param f Facts
+---@return string
+function advice.here(f)
+	return f.unlisted_host and "this host" or "this node"
+end
 
 ---Joins the first few names, in sorted order.
 ---@param list string[]

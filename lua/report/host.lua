@@ -4,6 +4,7 @@
 local fs = require "core.fs"
 local net = require "core.net"
 local task = require "core.task"
+local advice = require "report.advice"
 local datadir = require "etcd.storage.datadir"
 local identity = require "facts.identity"
 local live_damage = require "report.live_damage"
@@ -49,8 +50,6 @@ local ALWAYS_LOCAL = tables.set "0.0.0.0 :: ::1"
 local WAL_FILE_SIZE = 64e6 -- bytes; etcd exits if it cannot allocate the next one
 local MIN_BYTES = 1e6
 local MIN_INODES = 8 -- not 1, because an etcd that exits for lack of inodes releases those of its temporary files
-local CLIENT_FILES = "give this host the CA file, the certificate and any password file that the policy names, and "
-	.. "let this user read them. For a client's certificate, set `etcd.tls.probe_cert` and `etcd.tls.probe_key`"
 
 local function locate_pause_file(found, by)
 	found.pause = by.policy.state_dir .. "/pause"
@@ -148,12 +147,12 @@ function host.detect(s, add)
 	live_damage.detect(s, add)
 	if s.host.unreadable then
 		add("permission-denied/credentials", "cluster state unknown: " .. s.host.unreadable,
-			s.host.unlisted and CLIENT_FILES or "run etcd-bootstrap as root or as etcd's user")
+			s.host.unlisted and advice.CLIENT_FILES or "run etcd-bootstrap as root or as etcd's user")
 	end
 	for _, denial in ipairs(s.host.denied or {}) do
-		local detail, advice = permissions.describe(denial)
+		local detail, step = permissions.describe(denial)
 		detail = (denial.backups and "backups fail: " or "") .. detail
-		add_path(denial.path, code_of(denial, s.host.tls), detail, advice).prevents_start = denial.lost
+		add_path(denial.path, code_of(denial, s.host.tls), detail, step).prevents_start = denial.lost
 	end
 	local data = s.facts and s.facts.data_dir
 	if data and data.advice and not s.facts.me.running then add("not-ready/data", data.why, data.advice) end

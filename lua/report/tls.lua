@@ -148,8 +148,8 @@ local function of_handshakes(files, f, add)
 	if not reason then return end
 	local detail = ("TLS connections to %s fail: %s"):format(advice.names(nodes), reason)
 	if distrust > 1 and not accepted then
-		local problem = add("certificate-invalid", detail,
-			"Give this node the cluster's CA file, and a certificate from that CA that covers all its addresses; or else "
+		local problem = add("certificate-invalid", detail, f.unlisted_host and advice.CLIENT_FILES
+			or "Give this node the cluster's CA file, and a certificate from that CA that covers all its addresses; or else "
 				.. "correct the other nodes' files. Restart each etcd whose CA file has changed")
 		if serves then problem.severity = "warning" end
 		return

@@ -17,7 +17,7 @@ local function of_list(f, add)
 	end)
 	if not unlisted[1] then return end
 	local problem = add("member-unlisted",
-		("this node's instance list lacks %s of cluster %s: %s"):format(plan.count(#unlisted, "running voter"),
+		("%s's instance list lacks %s of cluster %s: %s"):format(advice.here(f), plan.count(#unlisted, "running voter"),
 			plan.hex(f.cluster.id), advice.names(unlisted)),
 		"make the policy key `discover` list every member, or run `etcd-bootstrap leave` on a node that is to go")
 	problem.expected = f.inventory.lag > 0

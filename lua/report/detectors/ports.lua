@@ -92,7 +92,7 @@ local function add_group(f, group, add)
 	local shown = f.unlisted_host and { failed[1] } or failed
 	local detail = ("connections to port%s %s of %s %s%s"):format(shown[2] and "s" or "", table.concat(shown, " and "),
 		names, refused and "are refused" or "do not get through",
-		hidden and ", so this node cannot tell whether the cluster has quorum" or "")
+		hidden and (", so %s cannot tell whether the cluster has quorum"):format(advice.here(f)) or "")
 	local text = failed.clients_dropped and CLIENTS_DROPPED or PORT_ADVICE[failed.how][#failed]
 	if f.unlisted_host then text = FROM_OUTSIDE end
 	local step = text:format(table.unpack(group.both)):gsub("NODES", { NODES = names })

@@ -128,7 +128,8 @@ local function of_lost_quorum(s, cluster, add)
 	local needed = count == 0 and "a majority of its voters" or count == 1 and "its only voter"
 		or ("%d of its %d voters"):format(clusters.majority(count), count)
 	local parts = { ("no quorum: %scluster %s needs %s for quorum"):format(
-		count > 0 and ("this node reaches %d of %s, and "):format(#found.running, plan.count(count, "voter")) or "",
+		count > 0 and ("%s reaches %d of %s, and "):format(advice.here(s.facts), #found.running, plan.count(count, "voter"))
+			or "",
 		plan.hex(cluster.id), needed) }
 	if count == 0 then count_instances(s, found) end
 	for _, group in ipairs { { "unreachable", found.silent }, { "terminated", found.terminated },

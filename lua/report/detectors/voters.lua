@@ -5,6 +5,7 @@ local clusters = require "facts.clusters"
 local health = require "report.health"
 local liveness = require "facts.liveness"
 local members = require "report.members"
+local net = require "core.net"
 local pause = require "report.detectors.pause"
 local plan = require "sdk.plan"
 local tables = require "util.tables"
@@ -26,6 +27,16 @@ local function ignores_clients(status)
 	return probe.verdict == "no-quorum" and probe.client_url and not (probe.serving or probe.passed_over)
 end
 
+-- A host that is not listed cannot tell a failed member from one that a firewall hides from this host alone.
+local function advise_access(f, down)
+	for _, status in ipairs(f.unlisted_host and down or {}) do
+		local probe = status.probe
+		local url = (probe.verdict == "refused" or probe.client_connect_error) and net.url(probe.client_url or "")
+		if url then return (". If etcd is healthy there, allow this host to connect to TCP port %d"):format(url.port) end
+	end
+	return ""
+end
+
 local function advise_repair(s, down)
 	local f, unresolved, stopped, others = s.facts, {}, {}, {}
 	for _, status in ipairs(down) do
@@ -42,7 +53,7 @@ local function advise_repair(s, down)
 		local unknown = s.diagnosing and not may_be_lost and "the cause is unknown here, so "
 		table.insert(steps, text:format(start or unknown or "", advice.names(others)))
 	end
-	return table.concat(steps, ". Also, ") .. (may_be_lost and ". " .. members.REPLACE or "")
+	return table.concat(steps, ". Also, ") .. advise_access(f, down) .. (may_be_lost and ". " .. members.REPLACE or "")
 end
 
 -- Advises on the voters that are down for no known reason. What the coordinator waits for belongs to the same fault.

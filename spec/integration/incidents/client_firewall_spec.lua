@@ -5,11 +5,16 @@ local json = require "core.json"
 local private_network = require "spec.integration.private_network"
 local world = require "spec.integration.world"
 
--- Returns the exit status, each instance's verdict, and the problems without their advice.
+-- Returns the exit status and the output of `status --json` on the host `client`, whose policy lists these nodes.
+local function query(w, names)
+	local entries = names:gsub("%S+", function(name) return ("{ name = %q, address = %q },"):format(name, w:address(name)) end)
+	local run = w:beside("client", "status", { "--json", policy = { discover = ("static { %s }"):format(entries) } })
+	return run:exit(), json.decode(run:stdout())
+end
+
+-- Returns the exit status, the verdict on a, and the problems without their advice.
 local function status(w)
-	local discover = ("static { { name = 'a', address = %q } }"):format(w:address "a")
-	local run = w:beside("client", "status", { "--json", policy = { discover = discover } })
-	local code, object = run:exit(), json.decode(run:stdout())
+	local code, object = query(w, "a")
 	local problems = {}
 	for i, problem in ipairs(object.problems) do
 		assert.matches("this host may connect to their TCP port 2379$", problem.advice)
@@ -38,5 +43,20 @@ describe("a host that is not listed", function()
 		assert_status { 3, "refused", { "port-closed: connections to port 2379 of a are refused" } }
 		cut(2379, false)
 		assert_status { 3, "unknown", { "port-filtered: connections to port 2379 of a do not get through" } }
+	end)
+
+	world.it("names the firewall as a cause if it cannot connect to one member of a healthy cluster", function(w)
+		local _ <close> = private_network.attach(w)
+		w:founded "a b c"
+		for _, rejects_peer in ipairs { false, true } do
+			for _, rejects_client in ipairs { false, true } do
+				w.network:cut { w:address "client", ports = { 2380 }, reject = rejects_peer }
+				w.network:cut { w:address "client", to = { w:address "c" }, ports = { 2379 }, reject = rejects_client }
+				local code, object = query(w, "a b c")
+				assert.same({ 0, 1 }, { code, #object.problems })
+				assert.matches("allow this host to connect to TCP port 2379", object.problems[1].advice)
+				w.network:heal()
+			end
+		end
 	end)
 end)

@@ -65,6 +65,7 @@ describe("a host that is not listed", function()
 		assert.matches("no member has confirmed quorum", stderr)
 		status, stdout = on_client(w, "a b c", "status", { "--json" })
 		assert.same({ 3, { "no-quorum" } }, { status, causes(stdout) })
+		assert.matches("this host reaches 1 of 3 voters", stdout)
 		w:kill "a"
 		assert_fallback(w, "a b c", "no etcd has returned its member list")
 		status, stdout = on_client(w, "a b c", "status")
