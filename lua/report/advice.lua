@@ -32,7 +32,7 @@ advice.CLIENT_FILES = "give this host the cluster's CA file, a valid certificate
 	.. "`etcd.tls.probe_key`"
 
 ---Returns the words for the machine on which the command runs.
----@param f Facts
+---@param f Facts|SurveyFacts
 ---@return string
 function advice.here(f)
 	return f.unlisted_host and "this host" or "this node"
@@ -136,8 +136,8 @@ function advice.resolve(f, names)
 	local text = names[2] and "correct the host names of %s, which do not resolve"
 		or "correct the host name of %s, which does not resolve"
 	local given = f.inventory and on_guessed_names(f.inventory)
-	return ("%s: %s the DNS zone and this node's resolver, including /etc/hosts"):format(
-		text:format(advice.names(names)), given and given .. ". Otherwise check" or "check the policy key `discover`,")
+	return ("%s: %s the DNS zone and %s's resolver, including /etc/hosts"):format(text:format(advice.names(names)),
+		given and given .. ". Otherwise check" or "check the policy key `discover`,", advice.here(f))
 end
 
 return advice

@@ -128,8 +128,22 @@ local function with_effect(f, detail)
 	return (hidden and "cannot tell whether a cluster has quorum: " or "") .. detail
 end
 
+-- Adds a problem, and returns it, if a client's host has no accepted handshake. With TLS 1.3, a refused certificate
+-- may show only as a closed connection.
+local function of_client(f, add)
+	if not f.unlisted_host or tables.any(f.probes, clusters.is_etcd) then return nil end
+	local keys = tables.filter(check.sorted(f.probes), function(key)
+		return DISTRUST[(f.probes[key].client_tls or {}).kind]
+	end)
+	if not keys[1] then return nil end
+	local detail = ("TLS connections to %s fail: %s"):format(advice.names(keys), f.probes[keys[1]].client_tls.why)
+	return add("certificate-invalid", detail,
+		advice.CLIENT_FILES .. ". If this host's files are right, run `etcd-bootstrap diagnose` on a node")
+end
+
 -- The local files are in order here. They are still the likelier fault if several nodes disagree and none agrees.
 local function of_handshakes(files, f, add)
+	if of_client(f, add) then return end
 	local nodes, others, reason, distrust, accepted = {}, {}, nil, 0, false
 	local serves = tables.any(f.probes, function(probe) return is_own(f, probe) and probe.verdict == "quorum" end)
 	for _, key in ipairs(check.sorted(f.probes)) do
@@ -148,8 +162,8 @@ local function of_handshakes(files, f, add)
 	if not reason then return end
 	local detail = ("TLS connections to %s fail: %s"):format(advice.names(nodes), reason)
 	if distrust > 1 and not accepted then
-		local problem = add("certificate-invalid", detail, f.unlisted_host and advice.CLIENT_FILES
-			or "Give this node the cluster's CA file, and a certificate from that CA that covers all its addresses; or else "
+		local problem = add("certificate-invalid", detail,
+			"Give this node the cluster's CA file, and a certificate from that CA that covers all its addresses; or else "
 				.. "correct the other nodes' files. Restart each etcd whose CA file has changed")
 		if serves then problem.severity = "warning" end
 		return

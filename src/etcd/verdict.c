@@ -153,12 +153,11 @@ static const char *gravest(const struct target *t)
 	return NULL;
 }
 
-/* With peer_optional, a failure of the peer port counts only if the client port is unreachable too.
- * A failure to list the members does not hide that etcd is unhealthy. */
+/* With peer_optional, a failure of the peer port does not count. A failure to list the members does
+ * not hide that etcd is unhealthy. */
 static void prefer_client_port(struct target *t)
 {
 	struct line *peer = &t->peer, *client = &t->client;
-	bool reached = !client->connect_error || client->outcome == REFUSED;
 
 	if (t->leaderless) {
 		if (client->outcome != FINE)
@@ -168,7 +167,7 @@ static void prefer_client_port(struct target *t)
 		client->code = "quorum";
 		t->login = t->learner = false;
 	}
-	if (!*t->client_url || !reached || t->misnamed || t->incomplete)
+	if (!*t->client_url || t->misnamed || t->incomplete)
 		return;
 	*peer->why = '\0';
 	peer->code = peer->connect_error = peer->tls_failure = NULL;

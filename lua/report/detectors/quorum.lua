@@ -174,8 +174,8 @@ local function of_quorum(s, state, add)
 		local probe = not cluster.quorum and clusters.unseen(f, cluster.id)
 		if probe then
 			unseen = true
-			add("probe-failed/request", ("cluster %s may have quorum, but this node cannot verify it. The probe "
-				.. "failed: %s"):format(plan.hex(cluster.id), probe.why)).severity = "warning"
+			add("probe-failed/request", ("cluster %s may have quorum, but %s cannot verify it. The probe failed: %s")
+				:format(plan.hex(cluster.id), advice.here(f), probe.why)).severity = "warning"
 		end
 	end
 	local lost = s.lost or state.cluster or stopped_cluster(f)

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local json = require "core.json"
+local pki = require "spec.integration.pki"
 local private_network = require "spec.integration.private_network"
 local world = require "spec.integration.world"
 
@@ -43,6 +44,20 @@ describe("a host that is not listed", function()
 		assert_status { 3, "refused", { "port-closed: connections to port 2379 of a are refused" } }
 		cut(2379, false)
 		assert_status { 3, "unknown", { "port-filtered: connections to port 2379 of a do not get through" } }
+	end)
+
+	world.it("does not blame the peer port's TLS if its firewall drops the client port", function(w)
+		local _ <close> = private_network.attach(w)
+		local ca = pki.self_issuing(w)
+		w:founded "a"
+		pki.issue(ca, "app", { "app" }, "clientAuth")
+		w.etcd.scheme, w.etcd.peer_scheme = '"https"', '"https"'
+		w.etcd.tls = ([[{ ca = %q, cert = "/none/s.crt", key = "/none/s.key", probe_cert = %q, probe_key = %q,
+			peer_ca = %q, peer_cert = %q, peer_key = %q }]]):format(w.tls.ca, ca .. "/app.crt", ca .. "/app.key",
+			pki.authority(w.root .. "/other") .. "/ca.crt", ca .. "/app.crt", ca .. "/app.key")
+		assert.same({ 0, "quorum", {} }, status(w))
+		w.network:cut { w:address "client", ports = { 2379 } }
+		assert.same({ 3, "unknown", { "port-filtered: connections to port 2379 of a do not get through" } }, status(w))
 	end)
 
 	world.it("names the firewall as a cause if it cannot connect to one member of a healthy cluster", function(w)

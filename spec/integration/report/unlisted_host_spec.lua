@@ -163,6 +163,14 @@ describe("a host that is not listed", function()
 		assert.equal(1, status)
 		assert.matches("the private key does not match", stdout)
 		assert.not_matches("cannot read", stdout)
+		local other = pki.authority(w.root .. "/other")
+		pki.issue(other, "app", { "app" }, "clientAuth")
+		local foreign = settings(("probe_cert = %q, probe_key = %q"):format(other .. "/app.crt", other .. "/app.key"))
+		for _, names in ipairs { "a", "a b" } do
+			status, stdout = on_client(w, names, "status", { "--json", etcd = foreign })
+			assert.same({ 3, { "certificate-invalid" } }, { status, causes(stdout) })
+			assert.matches("give this host the cluster's CA file", stdout)
+		end
 
 		w:kill "b"
 		world.wait(function() return not w:health "a" end, 30, "a has lost quorum")
