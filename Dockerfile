@@ -4,7 +4,7 @@
 #	docker build --build-arg ETCD=IMAGE -t etcd-bootstrap .     with what IMAGE has in /usr/local/bin
 #
 # For an upgrade of etcd ETCD_OLD names the image of the older one, which comes to /opt/etcd.old.  BASE is the Debian
-# that all is built on.  How the image is run stands in docs/guides/containers.md.
+# that all is built on.  How the image is run stands in docs/guides/docker.md.
 #
 # A restore needs etcdutl 3.6 or later, which Debian lacks. It is compiled, unless ETCDUTL names an image that has it.
 ARG BASE=debian:13-slim

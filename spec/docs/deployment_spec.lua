@@ -12,6 +12,6 @@ describe("the documentation", function()
 	end)
 
 	it("has the container of etcd-aws-cluster write the file that the old one did", function()
-		assert.matches("etcd-aws-cluster.lua -- -o /etc/sysconfig/etcd-peers`", assert(fs.read "docs/guides/containers.md"), 1, true)
+		assert.matches("etcd-aws-cluster.lua -- -o /etc/sysconfig/etcd-peers`", assert(fs.read "docs/guides/docker.md"), 1, true)
 	end)
 end)

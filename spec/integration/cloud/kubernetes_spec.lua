@@ -142,7 +142,7 @@ describe("the example manifests", function()
 end)
 
 describe("the pods of the examples", function()
-	local GUIDE = assert(fs.read "docs/guides/containers.md"):match "\n## Kubernetes\n.*"
+	local GUIDE = assert(fs.read "docs/guides/kubernetes.md")
 
 	-- Creates the objects of a manifest, and returns its pods, whose containers have yet to be started.
 	local function create_pods(w, manifest, domain)

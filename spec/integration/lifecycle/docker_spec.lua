@@ -5,7 +5,7 @@ local lifecycle = require "spec.integration.lifecycle.lifecycle"
 local manual = require "spec.integration.lifecycle.manual"
 local world = require "spec.integration.world"
 
-local GUIDE, UNIT = "guides/containers.md", "/etc/systemd/system/etcd-bootstrap.service"
+local GUIDE, UNIT = "guides/docker.md", "/etc/systemd/system/etcd-bootstrap.service"
 
 local DAEMON = [[
 [Service]
