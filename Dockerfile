@@ -18,6 +18,10 @@ ARG ETCDUTL=compiled
 FROM ${BASE} AS build
 COPY tools/deps /src/tools/
 RUN apt-get update && /src/tools/deps build
+COPY Makefile CHANGELOG.md /src/
+COPY tools/release /src/tools/
+COPY src /src/src
+RUN make -C /src -j"$(nproc)" BUILD=/build MODULES= objects
 COPY . /src
 RUN make -C /src -j"$(nproc)" BUILD=/build DESTDIR=/out install
 

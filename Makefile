@@ -41,6 +41,9 @@ SANITIZE = -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-fram
 
 all: $(BIN) ## build build/etcd-bootstrap
 
+# The Dockerfile compiles these before it copies the Lua modules.
+objects: $(filter-out $(BUILD)/embed.o,$(OBJECTS))
+
 asan: ## build build/asan/etcd-bootstrap with AddressSanitizer and UBSan
 	+@$(MAKE) --no-print-directory BUILD=$(BUILD)/asan HARDEN= \
 		CFLAGS='-O1 -g $(SANITIZE)' LDFLAGS='$(SANITIZE)'
@@ -119,7 +122,7 @@ clean: ## remove the build directory
 help: ## print this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | expand -t 14
 
-.PHONY: all asan testbin lint install static deb rpm tar dist release clean help prerequisites FORCE
+.PHONY: all objects asan testbin lint install static deb rpm tar dist release clean help prerequisites FORCE
 .DELETE_ON_ERROR:
 
 MISSING = $(strip $(shell for name in $(firstword $(CC)) pkg-config; do command -v $$name >/dev/null || echo $$name; done; \
