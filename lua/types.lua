@@ -39,6 +39,7 @@
 ---@field gone "dead"|"unknown"  what absence from a complete, settled list means
 ---@field lag number           seconds that the list may trail the truth
 ---@field source string
+---@field size_setting string?  what sets the number of instances, if raising it brings removed ones back with their data
 ---@field read number          clock when this list was read; set by facts.lua
 ---@field same_since number    clock of the first of the unbroken run of equal reads; settled when read - same_since >= lag
 ---@field resolved table<string, string[]>?  addresses of the host names in peer URLs; one that could not be resolved is left out

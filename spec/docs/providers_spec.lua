@@ -26,7 +26,7 @@ end
 
 describe("the provider documentation", function()
 	for page, least in pairs {
-		["guides/providers"] = 7, ["guides/vsphere"] = 2, ["reference/providers"] = 13, ["guides/containers"] = 2,
+		["guides/providers"] = 7, ["guides/vsphere"] = 2, ["reference/providers"] = 13, ["guides/kubernetes"] = 2,
 	} do
 		it("has examples that load: " .. page, function()
 			local dir, sources = scratch.new(), examples(assert(fs.read("docs/" .. page .. ".md")))

@@ -11,6 +11,7 @@ local definitions = require "cli.definitions"
 local facts = require "facts.clusters"
 local finish = require "reconcile.finish"
 local marker = require "standing.marker"
+local missing_instances = require "report.missing_instances"
 local node = require "report.detectors.node"
 local policy_file = require "cli.policy_file"
 local ports = require "report.detectors.ports"
@@ -96,6 +97,7 @@ function diagnose.examine(run, turn, registered)
 	end
 	hidden = hidden or hung and not f.clusters[1]
 	d.lost = not f.electing and not f.successor and not f.order and not hidden and survivors.lost(f) or nil
+	if d.lost and missing_instances.are_scaled_away(f, d.lost) then d.lost = nil end -- nothing needs a recovery
 	d.after = f.me.running and not f.policy_error and finish.decide(f, { established = f.data_dir.used }) or nil
 	d.supervisor = f.supervisor
 	for _, job in ipairs(d.supervisor and d.supervisor.jobs or {}) do

@@ -5,6 +5,7 @@ local clusters = require "facts.clusters"
 local data_sets = require "facts.data_sets"
 local health = require "report.health"
 local liveness = require "facts.liveness"
+local missing_instances = require "report.missing_instances"
 local plan = require "sdk.plan"
 local ports = require "report.detectors.ports"
 local tables = require "util.tables"
@@ -82,7 +83,8 @@ local function stopped_members(found)
 end
 
 -- Like quorum_advice, this also returns whether the cause is unknown.
-local function advise_return(f, found, count)
+local function advise_return(f, cluster, found, count)
+	local missing = missing_instances.advise_return(f, cluster)
 	if found.stopped[1] and count == 1 then
 		return "Start etcd on that node; no restore is needed while the node still has its data"
 	elseif found.stopped[1] and count == 0 and (found.terminated[1] or found.empty[1]) then
@@ -94,6 +96,8 @@ local function advise_return(f, found, count)
 	elseif found.moved[1] then
 		return ("Restart %s with the registered peer URLs, which loses nothing. If those addresses are gone, the cluster "
 			.. "needs a recovery"):format(advice.names(found.moved))
+	elseif missing then
+		return missing
 	elseif found.unresolved[1] then
 		return advice.resolve(f, found.unresolved)
 	elseif found.starting[1] and not found.unreachable[1] then
@@ -115,10 +119,12 @@ local function quorum_advice(s, cluster, count, found)
 	elseif #found.running >= majority then
 		return (f.electing and "retry in a few seconds: the cluster may be electing a leader. If this persists, read"
 			or "Enough voters are running, and the cause is unknown: read") .. " etcd's log on each of them", true
+	elseif missing_instances.are_scaled_away(f, cluster) then
+		return missing_instances.advise_return(f, cluster)
 	elseif s.diagnosing and f.electing and found.stopped[1] then -- it had no time to outlast an election
 		return ("Start etcd on %s. If it is already starting there, retry in a few seconds"):format(stopped_members(found))
 	end
-	local text, unknown = advise_return(f, found, count)
+	local text, unknown = advise_return(f, cluster, found, count)
 	return text .. (s.diagnosing and "" or ASK_DIAGNOSE), unknown
 end
 

@@ -5,6 +5,7 @@ local clusters = require "facts.clusters"
 local health = require "report.health"
 local liveness = require "facts.liveness"
 local members = require "report.members"
+local missing_instances = require "report.missing_instances"
 local net = require "core.net"
 local pause = require "report.detectors.pause"
 local plan = require "sdk.plan"
@@ -57,14 +58,15 @@ local function advise_repair(s, down)
 end
 
 -- Advises on the voters that are down for no known reason. What the coordinator waits for belongs to the same fault.
-local function voter_advice(s, down)
-	local f, dead, others = s.facts, {}, {}
+local function voter_advice(s, cluster, down)
+	local f, dead, missing, others = s.facts, {}, {}, {}
 	for _, status in ipairs(down) do
 		local member = status.member
-		local gone = members.is_gone(f, member)
-		table.insert(gone and dead or others, gone and member or status)
+		local group = members.is_gone(f, member) and dead or missing_instances.includes(f, member) and missing
+		table.insert(group or others, group and member or status)
 	end
 	local parts = { others[1] and advise_repair(s, others) }
+	parts[#parts + 1] = missing[1] and missing_instances.advise(f, cluster, missing)
 	parts[#parts + 1] = dead[1] and members.advise_eviction(f, dead)
 	local job = tables.find(s.jobs, "name", "membership") or {}
 	local waits = job.condition == "waiting" and job.detail and not pause.holds_back(s, job)
@@ -125,7 +127,7 @@ local function of_voters(s, state, add)
 	local unexplained = tables.filter(state.down, function(status) return not has_listed_cause(s, status.probe) end)
 	if not unexplained[1] then return end
 	local others = tables.filter(unexplained, function(status) return not is_local(f, status.member) end)
-	local problem = others[1] and add("member-down", describe_voters(state), voter_advice(s, others))
+	local problem = others[1] and add("member-down", describe_voters(state), voter_advice(s, state.cluster, others))
 		or add_local(s, add, "member-down/local", describe_voters(state))
 	problem.key = ""
 	for _, status in ipairs(state.down) do problem.key = ("%s %s"):format(problem.key, status.member.id) end

@@ -1,0 +1,85 @@
+-- Explains unreachable voters whose instances a provider with `size_setting` does not list. Such an instance has been
+-- scaled away or is yet to be started, and returns with its data. Its host name does not resolve meanwhile. Pure.
+-- SPDX-License-Identifier: MIT
+local advice = require "report.advice"
+local clusters = require "facts.clusters"
+local liveness = require "facts.liveness"
+local plan = require "sdk.plan"
+local tables = require "util.tables"
+
+local missing_instances = {}
+
+local EVICT = "`etcd-bootstrap evict --member %s --override not-proven-dead`"
+
+---Returns whether a member is unreachable and its instance is not listed.
+---@param f Facts
+---@param member Member
+---@return boolean
+function missing_instances.includes(f, member)
+	local list = f.inventory
+	if not list or not list.size_setting or not list.complete then return false end
+	return not liveness.instances_of(member, list)[1] and clusters.silent(member, f.probes)
+end
+
+local function missing_voters(f, cluster)
+	return tables.filter(clusters.voters(cluster), function(member) return missing_instances.includes(f, member) end)
+end
+
+local function size_of(f)
+	return f.inventory.desired or f.desired or math.huge
+end
+
+local function names(members)
+	local list = {}
+	for i, member in ipairs(members) do list[i] = plan.who(member) end
+	return advice.names(list)
+end
+
+local function describe(f, cluster, missing)
+	return ("%s is %d, but the cluster has %d voters, and the provider does not list %s"):format(
+		f.inventory.size_setting, size_of(f), #clusters.voters(cluster), names(missing))
+end
+
+local function advise_start(missing)
+	return ("the provider does not list %s: if that lasts, find out why %s not started"):format(names(missing),
+		missing[2] and "their instances are" or "its instance is")
+end
+
+---Returns whether a cluster without quorum would regain it with the instances that were scaled away.
+---@param f Facts
+---@param cluster Cluster
+---@return boolean
+function missing_instances.are_scaled_away(f, cluster)
+	local voters, missing = clusters.voters(cluster), missing_voters(f, cluster)
+	local running = tables.filter(voters, function(member) return not clusters.silent(member, f.probes) end)
+	return missing[1] ~= nil and #voters > size_of(f) and #running + #missing >= clusters.majority(#voters)
+end
+
+---Returns the advice for a cluster without quorum, or nil if every voter's instance is listed.
+---@param f Facts
+---@param cluster Cluster
+---@return string?
+function missing_instances.advise_return(f, cluster)
+	local count, missing = #clusters.voters(cluster), missing_voters(f, cluster)
+	if not missing[1] then return nil end
+	if count <= size_of(f) then return advise_start(missing) end
+	return ("%s. Set it to %d again, which brings them back with their data, and loses nothing")
+		:format(describe(f, cluster, missing), count)
+end
+
+---Returns the advice for a cluster with quorum.
+---@param f Facts
+---@param cluster Cluster
+---@param missing Member[]  voters that `includes` accepts
+---@return string
+function missing_instances.advise(f, cluster, missing)
+	local count, commands = #clusters.voters(cluster), {}
+	local live = tables.filter(f.inventory.instances, function(instance) return instance.state == "live" end)
+	-- Until all instances that stay are listed, a missing one may be among them.
+	if count <= size_of(f) or #live < size_of(f) then return advise_start(missing) end
+	for i, member in ipairs(missing) do commands[i] = EVICT:format(plan.hex(member.id)) end
+	return ("%s. If you have scaled down on purpose, run %s. Otherwise set %s to %d again")
+		:format(describe(f, cluster, missing), table.concat(commands, " and "), f.inventory.size_setting, count)
+end
+
+return missing_instances
