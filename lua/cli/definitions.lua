@@ -148,7 +148,7 @@ definitions.commands = {
 	{
 		name = "leave", summary = "remove this node's member from the cluster",
 		description = "The member is removed whether or not the local etcd is running. The data directory is kept.",
-		policy = "load", options = "timeout override record trace",
+		policy = "load", options = "if-surplus timeout override record trace",
 		example = "leave",
 	},
 	{
@@ -331,6 +331,9 @@ definitions.options = {
 		help = "use the responses that `--record` saved in DIR instead of the network; POLICY defaults to the recorded one" },
 	{ name = "trace", value = "FILE", help = "write an SVG timeline of requests, changes and waits" },
 	{ name = "gate", help = "in a rolling replacement, also wait until it is safe to replace the next node" },
+	{ name = "if-surplus", help = "as a pod's preStop hook: exit at once, unless the provider reports this instance as "
+		.. "`leaving` and the desired size is above 0. Then wait until `keep.resize` has retired the member, or remove it "
+		.. "shortly before the timeout" },
 	{ name = "member", value = "NAME",
 		parse = function(text)
 			if text == "" then return nil, "expected a member's name or ID" end

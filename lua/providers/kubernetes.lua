@@ -1,6 +1,7 @@
 -- Discovers the pods behind a headless Kubernetes Service, usually those of one or more StatefulSets.
 --
---	kubernetes.endpoints { service = "etcd" }     in this pod's namespace
+--	kubernetes.endpoints { service = "etcd" }                        in this pod's namespace
+--	kubernetes.endpoints { service = "etcd", scale_down = true }     only a pod beyond `replicas` is `leaving`
 --
 -- A missing pod never causes an eviction: its replacement has the same name and may have the same volume.
 -- SPDX-License-Identifier: MIT
@@ -64,6 +65,23 @@ local function replicas(also, here)
 	return total
 end
 
+-- Returns whether a pod's StatefulSet has been scaled to below its ordinal. Scaling to zero only stops the cluster.
+local function is_surplus(pod, also, here)
+	local prefix, ordinal = (rest.get(pod, "targetRef.name") or ""):match "^(.*)%-(%d+)$"
+	for _, set in ipairs(sets_of(also, here)) do
+		local count, first = set.spec.replicas or 1, rest.get(set, "spec.ordinals.start") or 0
+		if set.metadata.name == prefix then return count > 0 and tonumber(ordinal) >= first + count end
+	end
+	return false
+end
+
+-- Any other terminating pod returns with its volume. A surplus pod need not be terminating yet, because the
+-- EndpointSlice can trail the pod's preStop hook.
+local function state_by_ordinal(pod, also, here)
+	if is_surplus(pod, also, here) then return "leaving" end
+	return state(pod) == "live" and "live" or "unknown"
+end
+
 -- Returns the setting that keeps the pods of a new cluster from finding each other, if there is one.
 local function doubt(also, here)
 	if also.service and also.service.spec.publishNotReadyAddresses ~= true then
@@ -78,25 +96,42 @@ local function doubt(also, here)
 	end
 end
 
--- The API does not reveal the cluster domain, so each host name is a guess.
+-- Adds Kubernetes' terms for messages. The API does not reveal the cluster domain, so each host name is a guess.
 ---@param discover fun(ask: Ask): Inventory?, string?, Code?
 ---@param domain string
 ---@return fun(ask: Ask): Inventory?, string?, Code?
-local function with_domain_advice(discover, domain)
+local function with_advice(discover, domain)
 	local advice = ("if the cluster domain is not %s, set the option `domain` of kubernetes.endpoints (the `search` "
 		.. "line of a pod's /etc/resolv.conf shows the domain)"):format(domain)
 	return function(ask)
 		local list, why, code = discover(ask)
-		for _, instance in ipairs(list and list.instances or {}) do
+		if not list then return nil, why, code end
+		for _, instance in ipairs(list.instances) do
 			instance.address_advice = instance.addresses.hostname and { hostname = advice }
 		end
-		return list, why, code
+		list.size_setting = "the StatefulSet's `replicas`"
+		return list
+	end
+end
+
+-- A new pod runs before its EndpointSlice lists it, so the general advice to set `self` would mislead.
+---@param discover fun(ask: Ask): Inventory?, string?, Code?
+---@param service string
+---@return fun(ask: Ask): Inventory?, string?, Code?
+local function awaiting_own_pod(discover, service)
+	return function(ask)
+		if ask and (ask.part or ask.standby) then return discover(ask) end
+		local list, why, code = discover(setmetatable({ part = true }, { __index = ask }))
+		if not list or list.self then return list, why, code end
+		return nil, ("kubernetes.endpoints: the Service %s does not list this pod yet, as is normal for a few seconds "
+			.. "after a pod starts. If that lasts, check the option `service` and the Service's selector"):format(service),
+			list.complete and list.instances[1] and "conflict" or "parse"
 	end
 end
 
 local function endpoints(given)
 	local o = rest.options("kubernetes.endpoints", given,
-		{ service = options.text, namespace = options.text, domain = options.text })
+		{ service = options.text, namespace = options.text, domain = options.text, scale_down = options.boolean })
 	if not o.service then error('kubernetes.endpoints: the option `service` is required, as in service = "etcd"', 2) end
 	local domain = o.domain or "cluster.local"
 	local token = ACCOUNT .. "token"
@@ -124,8 +159,8 @@ local function endpoints(given)
 				page = "continue", query = { limit = 500 }, optional = true },
 		},
 		machine = {
-			id = "targetRef.name", name = "targetRef.name", state = state, zone = "zone", private_v4 = address "IPv4",
-			private_v6 = address "IPv6",
+			id = "targetRef.name", name = "targetRef.name", state = o.scale_down and state_by_ordinal or state,
+			zone = "zone", private_v4 = address "IPv4", private_v6 = address "IPv6",
 			hostname = function(pod, _, here)
 				if type(pod.hostname) ~= "string" then return nil end
 				return ("%s.%s.%s.svc.%s"):format(pod.hostname, here.service, here.namespace, domain)
@@ -133,7 +168,7 @@ local function endpoints(given)
 		},
 		desired = replicas, doubt = doubt, gone = "unknown", lag = 5,
 	}))
-	return with_domain_advice(discover, domain)
+	return with_advice(o.self and discover or awaiting_own_pod(discover, o.service), domain)
 end
 
 return rest.constructors("kubernetes", { endpoints = endpoints })

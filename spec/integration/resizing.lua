@@ -9,13 +9,18 @@ local writer = require "tools.chaos.writer"
 
 local resizing = {}
 
+---Returns a node's policy keys.
+function resizing.keys(w, name)
+	return { keep = ("{ resize = true, interval = 0.5, lease = 3, restart = { 0.2, 2 }, listen = '%s:2382' }")
+		:format(w:address(name)) }
+end
+
 ---Starts supervisors with keep.resize.
 ---@param names string  separated by spaces, as everywhere below
 ---@param policy table?  further policy keys
 function resizing.start(w, names, policy)
 	for name in names:gmatch "%S+" do
-		local keys = { keep = ("{ resize = true, interval = 0.5, lease = 3, restart = { 0.2, 2 }, listen = '%s:2382' }")
-			:format(w:address(name)) }
+		local keys = resizing.keys(w, name)
 		for key, value in pairs(policy or {}) do keys[key] = value end
 		kept.keep(w, name, keys)
 	end

@@ -101,7 +101,17 @@ served.describe("kubernetes", function(s)
 			return kubernetes.endpoints(o)
 		end))
 		assert.same({ true, nil }, { inventory.complete, inventory.desired })
+		assert.matches("replicas", inventory.size_setting)
 	end)
+
+	for what, case in pairs { ["no pod"] = { {}, "parse" }, ["only other pods"] = { machines, "conflict" } } do
+		it("tells a new pod that it is not listed yet, if the Service lists " .. what, function()
+			s.server:say({ path = CLOUD.list, answers = { { body = CLOUD.page(case[1]) } } }, table.unpack(CLOUD.others(machines)))
+			local _, why, code = s:look(CLOUD.make)
+			assert.matches("the Service etcd does not list this pod yet", why)
+			assert.same({ case[2] }, { code, why:match "self" })
+		end)
+	end
 
 	it("says what a policy lacks", function()
 		assert.error_matches(function() kubernetes.endpoints {} end, "kubernetes.endpoints: the option `service` is required")

@@ -95,7 +95,7 @@ _etcd-bootstrap() {
 	plan,*,-*) offers='--explain --facts --json --timeout --output --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
 	diagnose,*,-*) offers='--json --timeout --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
 	endpoints,*,-*) offers='--format --timeout --set --path --log-level --log-format --help' kind='' ;;
-	leave,*,-*) offers='--timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	leave,*,-*) offers='--if-surplus --timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
 	evict,*,-*) offers='--member --timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
 	pause,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	resume,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;

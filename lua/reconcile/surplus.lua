@@ -1,0 +1,36 @@
+-- What `leave --if-surplus` proposes. Pure: facts -> plan.
+--
+-- Invariant: the only change that it proposes is the removal of this node's own member, and only if this pass's
+-- instance list shows the node as leaving a cluster whose desired size is above 0.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local leave = require "reconcile.leave"
+local plan = require "sdk.plan"
+
+local surplus = {}
+
+surplus.STAYS = "this instance is not being removed from a cluster that stays, so its member is kept"
+
+---Returns whether the provider is taking this node out of a cluster that goes on without it.
+---@param list Inventory
+---@param desired integer?  the desired size
+---@return boolean
+function surplus.is(list, desired)
+	return (clusters.myself(list) or {}).state == "leaving" and (desired or 0) > 0
+end
+
+---Returns the next step of a node that has been surplus. Only a list with a desired size shows that it no longer is.
+---@param f Facts
+---@return Plan  `standby` if nothing is left to do
+function surplus.decide(f)
+	if not f.cluster and f.data_dir.state == "empty" then
+		return plan.of("standby", "this node has no data, and no cluster has quorum")
+	end
+	local step, list = leave.decide(f), f.inventory
+	if step.action == "standby" or list and surplus.is(list, f.desired) then return step end
+	if list and list.desired then return plan.of("standby", surplus.STAYS) end
+	return plan.wait("cannot confirm that this node is still to be removed: "
+		.. (f.inventory_why or "the provider no longer reports a desired size"))
+end
+
+return surplus

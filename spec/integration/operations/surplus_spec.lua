@@ -1,0 +1,81 @@
+-- `leave --if-surplus` on real etcd. As under a kubelet, a node is stopped as soon as that command has ended.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local kept = require "spec.integration.kept"
+local resizing = require "spec.integration.resizing"
+local task = require "util.task"
+local world = require "spec.integration.world"
+
+-- Returns the exit status and the log of each node's hook.
+local function terminate(w, names, timeout)
+	return assert(task.map(kept.others(names), function(name)
+		local supervisor = w.machines[name].run
+		local hook = w:beside(name, "leave", { "--if-surplus", "--timeout", timeout or "2m", policy = resizing.keys(w, name) })
+		local status = hook:exit(150)
+		if not supervisor.done then supervisor:kill "TERM" end
+		supervisor:exit(30)
+		return { status = status, log = hook:log() }
+	end))
+end
+
+local function assert_succeeded(hooks)
+	for _, hook in ipairs(hooks) do assert.equal(0, hook.status, hook.log) end
+end
+
+describe("leave --if-surplus", function()
+	world.it("keeps two of three nodes running until they have retired", function(w)
+		resizing.bootstrap(w, "a b c")
+		resizing.observe(w, function()
+			local leader = w:leader "a b c"
+			local stays, other = table.unpack(kept.others("a b c", leader))
+			resizing.list(w, 1, stays, leader .. " " .. other)
+			assert_succeeded(terminate(w, leader .. " " .. other))
+			for _, name in ipairs { leader, other } do assert.matches("removed outgoing local member", w.machines[name].run:log()) end
+			w:converge(stays)
+			return stays
+		end)
+	end)
+
+	world.it("removes the member itself if the desired size is out of reach, so that quorum holds", function(w)
+		resizing.bootstrap(w, "a b c d")
+		w:stop "a"
+		resizing.list(w, 3, "a b c", "d")
+		assert_succeeded(terminate(w, "d", "16"))
+		w:must_put("b", "key", "value")
+		resizing.start(w, "a")
+		w:converge "a b c"
+	end)
+
+	world.it("keeps the member of a node that stays, and of a cluster that is scaled to zero", function(w)
+		resizing.bootstrap(w, "a b c")
+		local members = w:members "a".ids
+		local hooks = terminate(w, "c")
+		resizing.list(w, 0, "", "a b c")
+		table.insert(hooks, terminate(w, "b")[1])
+		assert_succeeded(hooks)
+		for _, hook in ipairs(hooks) do assert.matches("its member is kept", hook.log) end
+		resizing.list(w, 3, "a b c")
+		resizing.start(w, "b c")
+		w:converge "a b c"
+		assert.equal(members, w:members "a".ids)
+	end)
+
+	world.it("waits while quorum needs the member, and stops waiting once the node is no longer surplus", function(w)
+		resizing.bootstrap(w, "a b c")
+		local members = w:members "a".ids
+		w:stop "a"
+		resizing.list(w, 2, "a b", "c")
+		local function hook(timeout) return w:beside("c", "leave", { "--if-surplus", "--timeout", timeout, policy = resizing.keys(w, "c") }) end
+		local refused = hook "6"
+		assert.equal(4, refused:exit(30), refused:log())
+		assert.matches("quorum%-after", refused:log())
+
+		local waiting = hook "2m"
+		waiting:says "waiting for the supervisor"
+		resizing.list(w, 3, "a b c")
+		assert.equal(0, waiting:exit(30))
+		resizing.start(w, "a")
+		w:converge "a b c"
+		assert.equal(members, w:members "a".ids)
+	end)
+end)

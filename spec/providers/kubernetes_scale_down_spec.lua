@@ -1,0 +1,99 @@
+-- The option `scale_down` of kubernetes.endpoints on random StatefulSets. SEED=N repeats one case.
+--
+-- Invariant: a pod's member is removed only if the pod's StatefulSet has at least one replica, and the pod's ordinal
+-- lies beyond them. That holds for the supervisor and for `leave --if-surplus`, whichever pods are terminating.
+-- SPDX-License-Identifier: MIT
+local clouds = require "spec.providers.clouds"
+local json = require "core.json"
+local served = require "spec.providers.served"
+local steady = require "policies.steady"
+local surplus = require "reconcile.surplus"
+local testing = require "testing"
+
+local CLOUD = clouds["kubernetes.endpoints"]
+local SEED = tonumber(os.getenv "SEED")
+local SEEDS = 150
+
+-- One set's name is a pod's name in the other.
+local function random_cluster()
+	local sets, pods = {}, {}
+	for i, name in ipairs { "etcd", math.random(3) == 1 and "etcd-1" or nil } do
+		local start, had = math.random(4) == 1 and math.random(9) or nil, math.random(4)
+		local set = { name = name, start = start, replicas = math.random(0, had), deleted = math.random(8) == 1 }
+		for index = 0, had - 1 do
+			table.insert(pods, { name = ("%s-%d"):format(name, index + (start or 0)), address = "10.99.0." .. #pods + 1,
+				word = math.random(2) == 1 and "terminating" or "ready", set = set, index = index })
+		end
+		sets[i] = set
+	end
+	return { sets = sets, pods = pods, denied = math.random(8) == 1 }
+end
+
+local function serve(s, cluster)
+	local rules, items = CLOUD.others(cluster.pods), json.list {}
+	for _, set in ipairs(cluster.sets) do
+		items[#items + 1] = not set.deleted and { metadata = { name = set.name }, spec = { serviceName = "etcd",
+			replicas = set.replicas, podManagementPolicy = "Parallel", ordinals = set.start and { start = set.start } } } or nil
+	end
+	-- Another Service's set may have any name.
+	table.insert(items, { metadata = { name = "etc" }, spec = { serviceName = "web", replicas = 1 } })
+	rules[2].answers = { cluster.denied and { status = 403 } or { body = json.encode { items = items } } }
+	s.server:say({ path = CLOUD.list, answers = { { body = CLOUD.page(cluster.pods) } } }, table.unpack(rules))
+end
+
+local function discover(s, options)
+	return assert(s:look(function(o)
+		o.token_file = s.here:write("token", "t")
+		for key, value in pairs(options) do o[key] = value end
+		return CLOUD.make(o)
+	end))
+end
+
+-- Returns the facts of a pod whose cluster is healthy.
+local function facts_of(me, list, size)
+	local given = { me = me, members = {}, machines = {}, answers = {}, desired = size or list.desired or 0,
+		resize = true, supervised = true, disk = "member" }
+	for i, one in ipairs(list.instances) do
+		given.members[i], given.machines[one.id], given.answers[one.id] = one.id, one.state, "quorum"
+	end
+	local f = testing.facts(given)
+	f.desired, f.inventory.desired = size or list.desired, list.desired
+	return f
+end
+
+served.describe("kubernetes.endpoints with scale_down", function(s)
+	it("removes a pod's member if and only if its ordinal lies beyond at least one replica", function()
+		local removals = 0
+		for seed = SEED or 1, SEED or SEEDS do
+			math.randomseed(seed)
+			local cluster = random_cluster()
+			local size = math.random(4) == 1 and 1 or nil
+			serve(s, cluster)
+			local list = discover(s, { self = cluster.pods[1].name, scale_down = true })
+			for _, pod in ipairs(cluster.pods) do
+				local set, f = pod.set, facts_of(pod.name, list, size)
+				local expected = not cluster.denied and not set.deleted and set.replicas > 0 and pod.index >= set.replicas
+				local plan = steady.decide(f)
+				local retires = plan.action == "retire" and testing.judge(f, plan) == true
+				assert.same({ expected, expected }, { retires, surplus.decide(f).action == "leave" },
+					("SEED=%d, pod %s"):format(seed, pod.name))
+				removals = removals + (retires and 1 or 0)
+			end
+		end
+		assert.is_true(SEED ~= nil or removals > SEEDS / 5)
+	end)
+
+	local set = { name = "etcd", replicas = 2 }
+	local pods = { { name = "etcd-0", address = "10.99.0.1", word = "ready" },
+		{ name = "etcd-1", address = "10.99.0.2", word = "terminating" }, { name = "etcd-2", address = "10.99.0.3", word = "ready" } }
+
+	it("does not call a terminating pod live, so that no bootstrap counts on it", function()
+		serve(s, { sets = { set }, pods = pods })
+		assert.equal("etcd-0 live, etcd-1 unknown, etcd-2 leaving", served.states(discover(s, { self = "etcd-0", scale_down = true })))
+	end)
+
+	it("changes nothing unless it is set", function()
+		serve(s, { sets = { set }, pods = pods })
+		assert.equal("etcd-0 live, etcd-1 leaving, etcd-2 live", served.states(discover(s, { self = "etcd-0" })))
+	end)
+end)

@@ -1,0 +1,34 @@
+-- What `leave --if-surplus` proposes for a node that has been surplus.
+-- SPDX-License-Identifier: MIT
+local surplus = require "reconcile.surplus"
+local testing = require "testing"
+
+local function facts_of(state, more)
+	local given = { me = "c", members = { "a", "b", "c" }, machines = { a = "live", b = "live", c = state }, desired = 2,
+		disk = "member", answers = { c = "quorum" } }
+	for key, value in pairs(more or {}) do given[key] = value end
+	return testing.facts(given)
+end
+
+local function without(f, owner, key)
+	(owner and f[owner] or f)[key], f.desired = nil, nil
+	return f
+end
+
+describe("a surplus node", function()
+	for _, case in ipairs {
+		{ "leaves", "leave", facts_of "leaving" },
+		{ "stays once the provider wants it again", "standby", facts_of("unknown", { desired = 3 }) },
+		{ "stays once the desired size is 0", "standby", facts_of("leaving", { desired = 0 }) },
+		{ "waits while discovery fails", "wait", without(facts_of "leaving", nil, "inventory") },
+		{ "waits while the desired size cannot be read", "wait", without(facts_of "unknown", "inventory", "desired") },
+		{ "waits for quorum", "wait", facts_of("leaving", { answers = { a = "refused", b = "refused", c = "no-quorum" } }) },
+		{ "is done once it is no member, even if discovery fails", "standby",
+			without(facts_of("leaving", { members = { "a", "b" }, disk = "empty", answers = {} }), nil, "inventory") },
+		{ "does not hold up a bootstrap", "standby", facts_of("leaving", { members = {}, disk = "empty", answers = {} }) },
+		{ "removes the member that it was added as", "remove",
+			facts_of("leaving", { members = { "a", "b", { name = "c", learner = true, started = false } }, disk = "empty", answers = {} }) },
+	} do
+		it(case[1], function() assert.equal(case[2], surplus.decide(case[3]).action) end)
+	end
+end)
