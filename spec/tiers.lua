@@ -120,13 +120,14 @@ return {
 	},
 	{
 		name = "kubernetes",
-		about = "the Kubernetes provider, and a control plane through a restore, on kube-apiserver",
-		needs = { deps = { "dns" }, go = { "etcdutl", "etcd-3.5", "etcd-3.6", "etcdctl-3.6" }, conda = { "kubernetes" } },
+		about = "the Kubernetes provider and a control plane on kube-apiserver, and what the Helm chart renders",
+		needs = { deps = { "dns", "prometheus" }, go = { "etcdutl", "etcd-3.5", "etcd-3.6", "etcdctl-3.6" },
+			conda = { "kubernetes", "helm", "helm3" } },
 		sources = { "lua/providers/kubernetes.lua", "examples/kubernetes", "examples/static-pod.lua", "lua/restore/",
 			"docs/guides/", "docs/runbooks/accidental-delete.md", "lua/cli/restore_prefix.lua", "lua/cli/undo_delete.lua",
-			"lua/backup/archive/deletion_mark.lua", "lua/etcd/kubernetes_objects.lua" },
+			"lua/backup/archive/deletion_mark.lua", "lua/etcd/kubernetes_objects.lua", "examples/helm/", "examples/alerts.yaml" },
 		specs = { "integration/examples/control_plane", "integration/examples/kubernetes_undo",
-			"integration/cloud/kubernetes" },
+			"integration/cloud/kubernetes", "integration/examples/helm" },
 	},
 	{
 		name = "clients", jobs_per_core = 1,
