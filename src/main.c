@@ -9,6 +9,7 @@
  */
 #include "runtime/core.h"
 #include "runtime/embed.h"
+#include "runtime/init.h"
 #include "runtime/loop.h"
 
 #include <fcntl.h>
@@ -295,12 +296,17 @@ static int call(lua_State *L, lua_CFunction f, struct call *c)
 int main(int argc, char **argv)
 {
 	struct call c = { .argc = argc, .argv = argv };
+	const char *command = argc > 1 ? argv[1] : "";
 
-	if (argc == 2 && (strcmp(argv[1], "version") == 0 || strcmp(argv[1], "--version") == 0))
+	if (!init_obey_signals(strcmp(command, "supervise") == 0, strcmp(command, "run") == 0))
+		return complain("cannot start: fork failed; check the container's limits on "
+				"processes and memory",
+		    REFUSED);
+	if (argc == 2 && (strcmp(command, "version") == 0 || strcmp(command, "--version") == 0))
 		return puts("etcd-bootstrap " VERSION) < 0 || fflush(stdout) != 0;
-	if (argc > 1 && strcmp(argv[1], "test") == 0)
+	if (strcmp(command, "test") == 0)
 		c.script = 1;
-	else if (argc > 2 && strcmp(argv[1], "lua") == 0 && argv[2][0] != '-')
+	else if (argc > 2 && strcmp(command, "lua") == 0 && argv[2][0] != '-')
 		c.script = 2;
 #ifdef __GLIBC__
 	/* With its adaptive threshold, glibc never releases the buffers of a backup. */

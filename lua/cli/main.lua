@@ -18,6 +18,7 @@ local task = require "core.task"
 local cli = {}
 
 local EPIPE = 32 -- the reader of stdout, such as `head`, has exited
+local SIGHUP = 1
 
 -- Logs the error of an invalid policy. A command that only reports still runs, with the last good launch's settings.
 local function reject_policy(command, options, why)
@@ -61,7 +62,7 @@ local function until_signal(command, options)
 	local status, why = work:join()
 	cleanup.wait()
 	watcher:cancel()
-	if caught then return 128 + caught end
+	if caught then return command.name == "supervise" and caught ~= SIGHUP and exit.OK or 128 + caught end
 	if math.type(status) == "integer" then return status end
 	why = why or ("internal error: cli.commands.%s returned no exit status; report this as a bug"):format(command.name)
 	return exit.failed(tostring(why))
