@@ -52,7 +52,8 @@ local function policy(objects, pod_ip)
 	end
 	local env = { os = { getenv = function() return pod_ip end }, kubernetes = { endpoints = recorder "endpoints" } }
 	for _, name in ipairs { "directory", "s3", "gcs", "azure_blob" } do env[name] = recorder(name) end
-	return assert(load(objects.ConfigMap.data["policy.lua"], "policy.lua", "t", env))()
+	local files = objects.ConfigMap.data
+	return assert(load(files["chart.lua"] or files["policy.lua"], "policy", "t", env))()
 end
 
 describe("the chart's policy", function()
@@ -150,6 +151,20 @@ describe("the chart", function()
 			before.StatefulSet.spec.replicas = count
 			assert.same(before, (helm.render(values)))
 		end
+	end)
+
+	it("has the preStop hook only together with the settings that make it safe", function()
+		local function scale_down(values)
+			local objects = helm.render(values)
+			local p, lifecycle = policy(objects), pod(objects).containers[1].lifecycle
+			return { p.discover.scale_down, p.keep.resize, lifecycle and table.concat(lifecycle.preStop.exec.command, " ") }
+		end
+		local on = { true, true, "etcd-bootstrap leave --if-surplus --timeout 180s" }
+		assert.same(on, scale_down {})
+		assert.same({}, scale_down { scaleDown = { enabled = false } })
+		assert.same({}, scale_down { policy = "mine" })
+		assert.same(on, scale_down { policy = "mine", scaleDown = { enabled = true } })
+		assert.matches(" 480s$", scale_down { terminationGracePeriodSeconds = 600 }[3])
 	end)
 
 	it("restarts the pods when the policy or a script changes", function()
@@ -305,6 +320,7 @@ describe("the chart refuses", function()
 	for _, case in ipairs {
 		{ "replicas=5", "replicas" },
 		{ "replicaCount=-1", "replicaCount" },
+		{ "terminationGracePeriodSeconds=30", "terminationGracePeriodSeconds" },
 		{ "persistence.storageClassName=fast", "storageClassName" },
 		{ "persistence.size=8GB", "size" },
 		{ "backup.every=hourly", "every" },

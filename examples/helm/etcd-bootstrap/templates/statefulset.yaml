@@ -41,7 +41,7 @@ spec:
       serviceAccountName: {{ include "etcd-bootstrap.serviceAccountName" . | quote }}
       automountServiceAccountToken: true
       enableServiceLinks: false # a Service whose name begins with etcd would add ETCD_* variables
-      terminationGracePeriodSeconds: 120
+      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
       affinity:
         {{- toYaml $affinity | nindent 8 }}
       {{- range $key := list "imagePullSecrets" "tolerations" "topologySpreadConstraints" }}
@@ -110,6 +110,12 @@ spec:
               containerPort: 2381
             - name: metrics # the supervisor's, with its status page
               containerPort: 2382
+          {{- if include "etcd-bootstrap.scaleDown" . }}
+          lifecycle:
+            preStop:
+              exec:
+                command: [etcd-bootstrap, leave, --if-surplus, --timeout, {{ sub .Values.terminationGracePeriodSeconds 120 }}s]
+          {{- end }}
           {{- if .Values.auth.enabled }}
           startupProbe:
             exec:
