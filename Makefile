@@ -191,7 +191,10 @@ check: ## run the format check, linters, type checker and repository checks
 demo: ## bootstrap a local cluster, lose a node and replace it; BREAK=step skips a step
 	@BUILD=$(BUILD) BREAK=$(BREAK) tools/demo
 
-.PHONY: deps test test-all tiers check demo
+images: $(BIN) ## build the container images of the test group `containers`, in build/images
+	@BUILD=$(BUILD) tools/image
+
+.PHONY: images deps test test-all tiers check demo
 
 fuzz: ## run each fuzzer for TIME=60 seconds; TARGET=json selects one (see tools/fuzz/run)
 	@BUILD=$(BUILD) tools/fuzz/run "$(TIME)" "$(TARGET)"

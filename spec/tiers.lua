@@ -160,6 +160,16 @@ return {
 		specs = { "integration/lifecycle/" },
 	},
 	{
+		name = "containers", jobs_per_core = 1,
+		about = "the image, and the guides and files for Docker and Kubernetes, on a real engine and real kubelets",
+		needs = { deps = { "containers" }, debian = {}, conda = { "kubernetes", "cluster" }, go = { "etcd-3.6" },
+			make = { "images" } }, -- which builds the roots
+		sources = { "Dockerfile", "tools/image", "tools/debian", "tools/packaging/entrypoint", "examples/kubernetes",
+			"docs/guides/docker.md", "docs/guides/kubernetes.md", "lua/providers/kubernetes.lua", "lua/supervisor/",
+			"spec/integration/containers/", "spec/integration/lifecycle/nodes.lua" },
+		specs = { "integration/containers/" },
+	},
+	{
 		name = "monitoring",
 		about = "the alerts and the dashboard on Prometheus, and the status page in a browser",
 		needs = { deps = { "prometheus", "browser" }, go = { "etcdutl" } },
@@ -237,11 +247,11 @@ return {
 	},
 	{
 		name = "debian", host_network = true,
-		about = "the other Debian release, with clang's sanitizers, and the container image",
-		needs = { deps = { "image" }, go = with_etcd("etcd-3.4", "metadata-mock", "readers"),
+		about = "the other Debian release, with clang's sanitizers",
+		needs = { deps = { "debian" }, go = with_etcd("etcd-3.4", "metadata-mock", "readers"),
 			debian = {} }, -- its jobs build the root that they need
-		sources = { "src/", "Makefile", "Dockerfile", "tools/deps", "tools/debian", "tools/image" },
-		specs = { "integration/examples/image" },
+		sources = { "src/", "Makefile", "tools/deps", "tools/debian" },
+		specs = {},
 		commands = { { "the other Debian release", "tools/testing/other-debian" } },
 	},
 }

@@ -13,7 +13,8 @@ local writer = require "tools.chaos.writer"
 local lifecycle = {}
 
 ---@class Deployment
----@field image string?  the script that builds the machine image; by default manual.DEB
+---@field kind NodeKind?  of the nodes; by default they have the packages
+---@field image string?  the script that builds the machine image; without a `kind`, manual.DEB by default
 ---@field instances {id: string, address: string}[]?  by default a, b and c
 ---@field prepare fun(node: table)?  writes to a node's disk before its first boot
 ---@field policy string?  saved as /etc/etcd-bootstrap.lua, with the nodes' addresses in its static list
@@ -167,7 +168,7 @@ end
 ---Runs a deployment on a site of nodes.lua.
 ---@param deployment Deployment
 function lifecycle.run(site, deployment)
-	site:build_image(deployment.image or manual.DEB)
+	if deployment.image or not deployment.kind then site:build_image(deployment.image or manual.DEB) end
 	local life = { world = site.world, site = site, deployment = deployment, all = {}, nodes = {}, ids = {} }
 	life.writer = writer.start(function()
 		local clients = {}
@@ -188,9 +189,10 @@ end
 ---Declares the test of a deployment.
 ---@param deployment Deployment
 function lifecycle.it(name, deployment)
-	if nodes.missing() then return busted.pending(name .. ": " .. nodes.missing()) end
+	local missing = nodes.missing(deployment.kind)
+	if missing then return busted.pending(name .. ": " .. missing) end
 	world.it(name, function(w)
-		local site <close> = nodes.site(w)
+		local site <close> = nodes.site(w, deployment.kind)
 		lifecycle.run(site, deployment)
 	end)
 end
