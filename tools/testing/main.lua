@@ -121,7 +121,7 @@ if not queue[1] then usage("no spec file matches " .. tostring(pattern)) end
 local failed_builds = setting "SETUP" ~= "0" and setup.run(needs) or 0
 local directory, count = shell "mktemp -d -t etcd-bootstrap-test.XXXXXX":match "[^\n]+", 0
 restrict_caches(queue, directory)
-local cores, isolate = math.tointeger(tonumber(shell "nproc")) or 1, jobs.can_isolate()
+local cores, isolate = math.tointeger(tonumber(shell "nproc")) or 1, not setting "TEST_CLUSTER" and jobs.can_isolate()
 for _, job in ipairs(setting "JOBS" and {} or queue) do
 	job.at_once = job.tier.jobs_per_core and job.tier.jobs_per_core * cores
 end
