@@ -24,6 +24,7 @@
 ---@field since number         Unix time since when it is in its state, 0 unknown
 ---@field tags table<string, string>
 ---@field state "booting"|"live"|"leaving"|"dead"|"unknown"
+---@field surplus boolean?     it is leaving because its group has shrunk, so nothing replaces it
 ---@field why string?          what makes it so, for messages: "has no tag role"; one that is leaving or unknown for such a reason leaves a name or an address that another has as well to that one
 ---@field etcd_name string?    derived by facts.lua: the member name that this machine would use
 ---@field peer_url string?     derived by facts.lua, canonical; nil without an address

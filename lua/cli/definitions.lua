@@ -331,9 +331,8 @@ definitions.options = {
 		help = "use the responses that `--record` saved in DIR instead of the network; POLICY defaults to the recorded one" },
 	{ name = "trace", value = "FILE", help = "write an SVG timeline of requests, changes and waits" },
 	{ name = "gate", help = "in a rolling replacement, also wait until it is safe to replace the next node" },
-	{ name = "if-surplus", help = "as a pod's preStop hook: exit at once, unless the provider reports this instance as "
-		.. "`leaving` and the desired size is above 0. Then wait until `keep.resize` has retired the member, or remove it "
-		.. "shortly before the timeout" },
+	{ name = "if-surplus", help = "as a pod's preStop hook: exit at once, unless a scale-down has made this instance "
+		.. "surplus. Then wait until `keep.resize` has retired the member, or remove it shortly before the timeout" },
 	{ name = "member", value = "NAME",
 		parse = function(text)
 			if text == "" then return nil, "expected a member's name or ID" end

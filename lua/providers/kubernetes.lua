@@ -96,11 +96,12 @@ local function doubt(also, here)
 	end
 end
 
--- Adds Kubernetes' terms for messages. The API does not reveal the cluster domain, so each host name is a guess.
+-- Adds what provider.json has no keys for. The API does not reveal the cluster domain, so each host name is a guess.
 ---@param discover fun(ask: Ask): Inventory?, string?, Code?
 ---@param domain string
+---@param scale_down boolean?
 ---@return fun(ask: Ask): Inventory?, string?, Code?
-local function with_advice(discover, domain)
+local function with_details(discover, domain, scale_down)
 	local advice = ("if the cluster domain is not %s, set the option `domain` of kubernetes.endpoints (the `search` "
 		.. "line of a pod's /etc/resolv.conf shows the domain)"):format(domain)
 	return function(ask)
@@ -108,6 +109,7 @@ local function with_advice(discover, domain)
 		if not list then return nil, why, code end
 		for _, instance in ipairs(list.instances) do
 			instance.address_advice = instance.addresses.hostname and { hostname = advice }
+			instance.surplus = scale_down and instance.state == "leaving" or nil
 		end
 		list.size_setting = "the StatefulSet's `replicas`"
 		return list
@@ -168,7 +170,7 @@ local function endpoints(given)
 		},
 		desired = replicas, doubt = doubt, gone = "unknown", lag = 5,
 	}))
-	return with_advice(o.self and discover or awaiting_own_pod(discover, o.service), domain)
+	return with_details(o.self and discover or awaiting_own_pod(discover, o.service), domain, o.scale_down)
 end
 
 return rest.constructors("kubernetes", { endpoints = endpoints })

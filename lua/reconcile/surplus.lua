@@ -1,7 +1,7 @@
 -- What `leave --if-surplus` proposes. Pure: facts -> plan.
 --
 -- Invariant: the only change that it proposes is the removal of this node's own member, and only if this pass's
--- instance list shows the node as leaving a cluster whose desired size is above 0.
+-- instance list marks the node as surplus and leaving, and the desired size is above 0.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local leave = require "reconcile.leave"
@@ -9,14 +9,15 @@ local plan = require "sdk.plan"
 
 local surplus = {}
 
-surplus.STAYS = "this instance is not being removed from a cluster that stays, so its member is kept"
+surplus.STAYS = "the provider does not report this instance as surplus, so its member is kept"
 
----Returns whether the provider is taking this node out of a cluster that goes on without it.
+---Returns whether the cluster is to go on without this node. `leaving` alone may only mean a restart.
 ---@param list Inventory
 ---@param desired integer?  the desired size
 ---@return boolean
 function surplus.is(list, desired)
-	return (clusters.myself(list) or {}).state == "leaving" and (desired or 0) > 0
+	local own = clusters.myself(list) or {}
+	return own.surplus == true and own.state == "leaving" and (desired or 0) > 0
 end
 
 ---Returns the next step of a node that has been surplus. Only a list with a desired size shows that it no longer is.

@@ -106,7 +106,7 @@ local INVENTORY = {
 }
 local INSTANCE = {
 	id = line, name = line, address = ip_address, addresses = check.table, tags = tags, why = line,
-	by_hostname = check.boolean, other_addresses = check.table, address_advice = check.table,
+	by_hostname = check.boolean, surplus = check.boolean, other_addresses = check.table, address_advice = check.table,
 	zone = { line, default = "" }, region = { line, default = "" },
 	launched = { time, default = 0 }, since = { time, default = 0 },
 	state = { check.one_of("booting", "live", "leaving", "dead", "unknown"), default = "live" },

@@ -30,9 +30,10 @@ end
 ---@param desired integer
 ---@param live string
 ---@param leaving string?
-function resizing.list(w, desired, live, leaving)
+---@param surplus boolean?  of the leaving ones
+function resizing.list(w, desired, live, leaving, surplus)
 	local entries = kept.others(live)
-	for name in (leaving or ""):gmatch "%S+" do table.insert(entries, { name, state = "leaving" }) end
+	for name in (leaving or ""):gmatch "%S+" do table.insert(entries, { name, state = "leaving", surplus = surplus }) end
 	entries.desired = desired
 	w:list(entries)
 end

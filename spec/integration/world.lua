@@ -230,7 +230,8 @@ function World:list(entries, for_machine)
 	for i, entry in ipairs(entries) do
 		local one = type(entry) == "table" and entry or { entry }
 		instances[i] = { id = one[1], name = one[1], address = one.address or self:address(one[1]),
-			other_addresses = one.others and { private_v4 = one.others }, state = one.state or "live", since = one.since }
+			other_addresses = one.others and { private_v4 = one.others }, state = one.state or "live", since = one.since,
+			surplus = one.surplus }
 	end
 	local path = self.root .. "/list.json"
 	if for_machine then

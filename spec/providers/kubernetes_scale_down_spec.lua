@@ -54,7 +54,7 @@ local function facts_of(me, list, size)
 	local given = { me = me, members = {}, machines = {}, answers = {}, desired = size or list.desired or 0,
 		resize = true, supervised = true, disk = "member" }
 	for i, one in ipairs(list.instances) do
-		given.members[i], given.machines[one.id], given.answers[one.id] = one.id, one.state, "quorum"
+		given.members[i], given.machines[one.id], given.answers[one.id] = one.id, { state = one.state, surplus = one.surplus }, "quorum"
 	end
 	local f = testing.facts(given)
 	f.desired, f.inventory.desired = size or list.desired, list.desired
@@ -94,6 +94,8 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 
 	it("changes nothing unless it is set", function()
 		serve(s, { sets = { set }, pods = pods })
-		assert.equal("etcd-0 live, etcd-1 leaving, etcd-2 live", served.states(discover(s, { self = "etcd-0" })))
+		local list = discover(s, { self = "etcd-1" })
+		assert.equal("etcd-0 live, etcd-1 leaving, etcd-2 live", served.states(list))
+		assert.equal("standby", surplus.decide(facts_of("etcd-1", list)).action) -- a rollout may be removing the option
 	end)
 end)

@@ -6,6 +6,7 @@ local testing = require "testing"
 local function facts_of(state, more)
 	local given = { me = "c", members = { "a", "b", "c" }, machines = { a = "live", b = "live", c = state }, desired = 2,
 		disk = "member", answers = { c = "quorum" } }
+	if state == "leaving" then given.machines.c = { state = state, surplus = true } end
 	for key, value in pairs(more or {}) do given[key] = value end
 	return testing.facts(given)
 end
@@ -19,6 +20,7 @@ describe("a surplus node", function()
 	for _, case in ipairs {
 		{ "leaves", "leave", facts_of "leaving" },
 		{ "stays once the provider wants it again", "standby", facts_of("unknown", { desired = 3 }) },
+		{ "stays if it is only leaving", "standby", facts_of { state = "leaving" } },
 		{ "stays once the desired size is 0", "standby", facts_of("leaving", { desired = 0 }) },
 		{ "waits while discovery fails", "wait", without(facts_of "leaving", nil, "inventory") },
 		{ "waits while the desired size cannot be read", "wait", without(facts_of "unknown", "inventory", "desired") },

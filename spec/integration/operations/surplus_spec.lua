@@ -28,7 +28,7 @@ describe("leave --if-surplus", function()
 		resizing.observe(w, function()
 			local leader = w:leader "a b c"
 			local stays, other = table.unpack(kept.others("a b c", leader))
-			resizing.list(w, 1, stays, leader .. " " .. other)
+			resizing.list(w, 1, stays, leader .. " " .. other, true)
 			assert_succeeded(terminate(w, leader .. " " .. other))
 			for _, name in ipairs { leader, other } do assert.matches("removed outgoing local member", w.machines[name].run:log()) end
 			w:converge(stays)
@@ -39,7 +39,7 @@ describe("leave --if-surplus", function()
 	world.it("removes the member itself if the desired size is out of reach, so that quorum holds", function(w)
 		resizing.bootstrap(w, "a b c d")
 		w:stop "a"
-		resizing.list(w, 3, "a b c", "d")
+		resizing.list(w, 3, "a b c", "d", true)
 		assert_succeeded(terminate(w, "d", "16"))
 		w:must_put("b", "key", "value")
 		resizing.start(w, "a")
@@ -49,8 +49,9 @@ describe("leave --if-surplus", function()
 	world.it("keeps the member of a node that stays, and of a cluster that is scaled to zero", function(w)
 		resizing.bootstrap(w, "a b c")
 		local members = w:members "a".ids
+		resizing.list(w, 3, "a b", "c")
 		local hooks = terminate(w, "c")
-		resizing.list(w, 0, "", "a b c")
+		resizing.list(w, 0, "", "a b c", true)
 		table.insert(hooks, terminate(w, "b")[1])
 		assert_succeeded(hooks)
 		for _, hook in ipairs(hooks) do assert.matches("its member is kept", hook.log) end
@@ -64,9 +65,9 @@ describe("leave --if-surplus", function()
 		resizing.bootstrap(w, "a b c")
 		local members = w:members "a".ids
 		w:stop "a"
-		resizing.list(w, 2, "a b", "c")
+		resizing.list(w, 2, "a b", "c", true)
 		local function hook(timeout) return w:beside("c", "leave", { "--if-surplus", "--timeout", timeout, policy = resizing.keys(w, "c") }) end
-		local refused = hook "6"
+		local refused = hook "16"
 		assert.equal(4, refused:exit(30), refused:log())
 		assert.matches("quorum%-after", refused:log())
 
