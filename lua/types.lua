@@ -1220,7 +1220,7 @@ function fs.inodes(path) end
 function fs.list(path) end
 --- A link itself, unless o.follow.
 ---@param o {follow: boolean?}?
----@return {type: "file"|"directory"|"link"|"other", size: integer, mode: integer, uid: integer, gid: integer, inode: integer, device: integer, mtime: number}|nil, string?, Code?
+---@return {type: "file"|"directory"|"link"|"other", size: integer, mode: integer, uid: integer, gid: integer, inode: integer, device: integer, links: integer, mtime: number}|nil, string?, Code?
 function fs.stat(path, o) end
 --- An exclusive lock (flock) on a file that is made if missing (0600); "conflict" when another process holds it.  Released by close or with the process.
 ---@return Lock|nil, string?, Code?

@@ -175,10 +175,11 @@ definitions.commands = {
 		example = "restart --timeout 10m",
 	},
 	{
-		name = "reload", summary = "reload the supervisor's policy, as a systemd unit's ExecReload",
-		description = "Sends SIGHUP to the process in `MAINPID`, and exits with status 2 if the supervisor rejects the "
-			.. "policy. The unit needs `RuntimeDirectory=`. From a shell, use `systemctl reload` instead.",
-		options = "timeout",
+		name = "reload", summary = "make the running supervisor reload the policy",
+		description = "Waits for the result, and exits with status 2 if the supervisor rejects the policy. etcd keeps "
+			.. "running. It works in a container too. As a systemd unit's `ExecReload=`, it sends SIGHUP to the process in "
+			.. "`MAINPID`, and the unit needs `RuntimeDirectory=`.",
+		policy = "path", options = "timeout",
 		example = "reload --timeout 1m",
 	},
 	{

@@ -142,8 +142,18 @@ local function trusted(path, stat)
 	return true
 end
 
--- The text of a file that is about to be run, without what Lua's own loader leaves out: a mark of the
--- byte order, and the line that names an interpreter.
+---Returns the text of a Lua file, without a byte order mark or a line that names an interpreter.
+---@param path string
+---@return string|nil, string?, Code?
+function modules.read(path)
+	local text, why, code = textfile.read(path)
+	local target = code == "denied" and proc.uid() == 0 and fs.realpath(path) -- a script is trusted, and so are its links
+	if target then text, why, code = textfile.read(target) end
+	if not text then return nil, why, code end
+	return (text:gsub("^#[^\n]*", ""))
+end
+
+---Returns the text of a file that is about to be run, if it may be, and records it in source.texts.
 ---@param path string
 ---@return string|nil, string?, Code?
 function modules.source(path)
@@ -156,11 +166,8 @@ function modules.source(path)
 	fine, why, code = trusted(path, stat)
 	if not fine then return nil, why, code end
 	local text
-	text, why, code = textfile.read(path)
-	local target = code == "denied" and proc.uid() == 0 and fs.realpath(path) -- a script is trusted, and so are its links
-	if target then text, why, code = textfile.read(target) end
+	text, why, code = modules.read(path)
 	if not text then return nil, why, code end
-	text = text:gsub("^#[^\n]*", "")
 	source.texts[path] = text
 	return text
 end

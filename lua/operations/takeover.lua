@@ -6,7 +6,8 @@
 --	supervisor.lock  held by the supervisor for as long as it runs
 --	takeover.lock    held by the command; the supervisor resumes when it is released, even by SIGKILL
 --	takeover.json    the command's request; the supervisor removes it once it has complied
---	restart.json     the progress of `restart`, which is the one request that does not suspend the supervisor
+--	restart.json     the progress of `restart`, which does not suspend the supervisor
+--	reload.json      likewise for `reload`
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local json = require "core.json"
@@ -18,34 +19,36 @@ local states = require "etcd.storage.state"
 local takeover = {}
 
 local SUPERVISOR_LOCK, COMMAND_LOCK, REQUEST = "/supervisor.lock", "/takeover.lock", "/takeover.json"
-local REPLY = "/restart.json"
-local ACTIONS = { suspend = true, ["stop-etcd"] = true, exit = true, restart = true }
+local REPLIES = { restart = "/restart.json", reload = "/reload.json" }
+local ACTIONS = { suspend = true, ["stop-etcd"] = true, exit = true, restart = true, reload = true }
 local RESPONSE_TIMEOUT = 15 -- seconds, in addition to keep.stop_timeout
 local POLL_INTERVAL = 0.05
 
 ---@class TakeoverRequest
 ---@field command string  the command's name, for the log
----@field action "suspend"|"stop-etcd"|"exit"|"restart"
+---@field action "suspend"|"stop-etcd"|"exit"|"restart"|"reload"
+
+---@alias TakeoverReply "waiting"|"done"|"failed"|"rejected"  rejected: `reload` found the policy invalid
 
 ---@class Takeover
 ---@field state State  the locked state directory
 ---@field supervised boolean  whether a supervisor was running
----@field package policy Policy
+---@field package dir string  the path of the state directory
+---@field package stop_timeout number?
 ---@field package command string
 ---@field package lock Lock?
 local Takeover = {}
 Takeover.__index = Takeover
 
 local function send(self, action)
-	local dir = self.policy.state_dir
-	return fs.write(dir .. REQUEST, json.encode { command = self.command, action = action },
+	return fs.write(self.dir .. REQUEST, json.encode { command = self.command, action = action },
 		{ mode = "0600", inherit = true })
 end
 
 -- Sends a request, and waits until the supervisor has complied or exited.
 local function request(self, action)
 	if not self.supervised then return true end
-	local dir, timeout = self.policy.state_dir, self.policy.keep.stop_timeout + RESPONSE_TIMEOUT
+	local dir, timeout = self.dir, self.stop_timeout + RESPONSE_TIMEOUT
 	local ok, message, code = send(self, action)
 	if not ok then return nil, message, code end
 	local deadline = task.now() + timeout
@@ -75,8 +78,8 @@ end
 function Takeover:close()
 	if self.state then self.state:close() end
 	if not self.lock then return end
-	fs.remove(self.policy.state_dir .. REQUEST)
-	fs.remove(self.policy.state_dir .. REPLY)
+	fs.remove(self.dir .. REQUEST)
+	for _, reply in pairs(REPLIES) do fs.remove(self.dir .. reply) end
 	self.lock:close()
 	self.lock = nil
 end
@@ -84,10 +87,10 @@ end
 Takeover.__close = Takeover.close
 
 local function lock_out_others(self)
-	local lock, message, code = fs.lock(self.policy.state_dir .. COMMAND_LOCK)
+	local lock, message, code = fs.lock(self.dir .. COMMAND_LOCK)
 	if code == "conflict" then
 		message = "another `etcd-bootstrap leave`, `recover`, `repair` or `restart` is already running on this node, or a "
-			.. "`restore`; wait for it to finish"
+			.. "`restore` or `reload`; wait for it to finish"
 	end
 	self.lock = lock
 	return lock and true, message, code
@@ -100,43 +103,49 @@ local function suspend_supervisor(self)
 	return request(self, "suspend")
 end
 
----Asks the supervisor to restart etcd in its turn. Closing the result withdraws the request, unless it has begun.
----@param policy Policy
+---Asks the supervisor to restart etcd in its turn, or to reload the policy. Closing the result withdraws the request,
+---unless it has begun.
+---@param dir string  the state directory
+---@param command "restart"|"reload"
 ---@return Takeover?, string?, Code?  "missing" if no supervisor is running
-function takeover.request_restart(policy)
-	local running, message, code = fs.locked(policy.state_dir .. SUPERVISOR_LOCK)
+function takeover.request(dir, command)
+	local running, message, code = fs.locked(dir .. SUPERVISOR_LOCK)
 	if code == "denied" then return nil, message .. "; run this command as root or as the service's user", code end
-	if not running then
-		return nil, "this command needs a running supervisor (etcd-bootstrap supervise). Without one, run `etcd-bootstrap "
-			.. "finish --gate`, and then restart etcd's service", "missing"
-	end
-	local self = setmetatable({ policy = policy, command = "restart", supervised = true }, Takeover)
+	if not running then return nil, "this command needs a running supervisor (etcd-bootstrap supervise)", "missing" end
+	local self = setmetatable({ dir = dir, command = command, supervised = true }, Takeover)
 	local ok
 	ok, message, code = lock_out_others(self)
-	if ok then ok, message, code = fs.remove(policy.state_dir .. REPLY) end
-	if ok then ok, message, code = send(self, "restart") end
+	if ok then ok, message, code = fs.remove(dir .. REPLIES[command]) end
+	if ok then ok, message, code = send(self, command) end
 	if not ok then self:close() end
 	return ok and self, message, code
 end
 
----Returns the supervisor's last word on the restart, if any.
----@return "waiting"|"done"|"failed"|nil, string
+---Returns the supervisor's last reply to the request, if any.
+---@return TakeoverReply?, string
 function Takeover:reply()
-	local dir = self.policy.state_dir
-	local reply = not fs.stat(dir .. REQUEST) and json.decode(fs.read(dir .. REPLY) or "")
+	local reply = not fs.stat(self.dir .. REQUEST) and json.decode(fs.read(self.dir .. REPLIES[self.command]) or "")
 	if type(reply) ~= "table" then
 		return nil, "the supervisor has not accepted the request; check its log, and that it runs this etcd-bootstrap version"
 	end
 	return reply.state, tostring(reply.message)
 end
 
----Tells `restart` how its request stands.
+---Tells a command how its request stands.
 ---@param dir string
----@param state "waiting"|"done"|"failed"
+---@param command "restart"|"reload"
+---@param state TakeoverReply
 ---@param message string
-function takeover.reply(dir, state, message)
-	local text = json.encode { state = state, message = log.escape(message) }
-	if fs.read(dir .. REPLY) ~= text then fs.write(dir .. REPLY, text, { mode = "0600", inherit = true }) end
+function takeover.reply(dir, command, state, message)
+	local path, text = dir .. REPLIES[command], json.encode { state = state, message = log.escape(message) }
+	if fs.read(path) ~= text then fs.write(path, text, { mode = "0600", inherit = true }) end
+end
+
+---Returns whether the supervisor must suspend its work for a request.
+---@param pending TakeoverRequest
+---@return boolean
+function takeover.suspends(pending)
+	return not REPLIES[pending.action]
 end
 
 ---Locks the state directory for a command, first suspending the supervisor if one is running. etcd keeps running.
@@ -146,7 +155,8 @@ end
 ---@return string?, Code?
 function takeover.begin(policy, command)
 	local supervised = takeover.offered(policy.state_dir)
-	local self = setmetatable({ policy = policy, command = command, supervised = supervised }, Takeover)
+	local self = setmetatable({ dir = policy.state_dir, stop_timeout = policy.keep.stop_timeout, command = command,
+		supervised = supervised }, Takeover)
 	local _ <close> = setmetatable({}, { __close = function()
 		if not self.state then self:close() end
 	end })

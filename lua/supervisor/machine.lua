@@ -30,6 +30,8 @@ local observe = require "reconcile.observe.observe"
 ---@field status integer?  the exit status; setting it ends the machine
 ---@field person string?  what an operator must do
 ---@field policy_error string?  why the policy file is not in force
+---@field policy_changes PolicyChanges
+---@field policy_changed string?  which of the policy's files differ from what was loaded, and what to do
 ---@field after_stop fun(node: Supervisor)?  called when etcd has stopped on request
 ---@field exiting boolean?  etcd is being stopped for good
 ---@field killed boolean?  etcd needed SIGKILL

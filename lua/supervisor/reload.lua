@@ -54,6 +54,7 @@ end
 local function adopt(node, policy)
 	local old = node.services.policy
 	node.services.policy, node.policy_error = reload.with_defaults(policy), nil
+	node.policy_changed = node.policy_changes:check(policy)
 	node.jobs:call("reload", old)
 	log.info "policy reloaded"
 end
@@ -72,10 +73,8 @@ local function load_policy(node)
 	return message
 end
 
----Sends the event "recheck" when the policy may have been corrected, while the node runs on its last good launch.
----@param node Supervisor
-function reload.watch(node)
-	if not node.services.policy.last_good then return end
+-- Sends the event "recheck" when the policy may have been corrected, while the node runs on its last good launch.
+local function await_correction(node)
 	local path = node.services.policy.path
 	local text, due = fs.read(path), task.now() + RECHECK_INTERVAL
 	while node.services.policy.last_good do
@@ -85,6 +84,19 @@ function reload.watch(node)
 			machine.send(node, "recheck", now ~= text)
 			text, due = now, task.now() + RECHECK_INTERVAL
 		end
+	end
+end
+
+---Watches the policy's files, until the task is cancelled. An edit is only reported, unless it may correct the policy
+---that a node on its last good launch lacks.
+---@param node Supervisor
+function reload.watch(node)
+	if node.services.policy.last_good then await_correction(node) end
+	while true do
+		local before = node.policy_changed
+		if not node.policy_error then node.policy_changed = node.policy_changes:check(node.services.policy) end
+		if node.policy_changed ~= before then node.endpoints:publish(node) end
+		task.sleep(WATCH_INTERVAL)
 	end
 end
 
@@ -118,10 +130,23 @@ end
 ---@param node Supervisor
 function reload.for_restart(node)
 	local dir = node.services.policy.state_dir
-	takeover.reply(dir, "waiting", "reloading the policy") -- replaces the result of an earlier request
+	takeover.reply(dir, "restart", "waiting", "reloading the policy") -- replaces the result of an earlier request
 	takeover.acknowledge(dir)
 	node.jobs:call("restart_requested", load_policy(node))
 	machine.resume(node)
+end
+
+---Handles `etcd-bootstrap reload`. It replies last, so that the command's caller finds the new status.
+---@param node Supervisor
+function reload.on_request(node)
+	local dir = node.services.policy.state_dir
+	takeover.reply(dir, "reload", "waiting", "the supervisor is still loading the policy")
+	takeover.acknowledge(dir)
+	local message = load_policy(node)
+	machine.resume(node)
+	local detached = node.policy_changes.detached
+	takeover.reply(dir, "reload", message and "rejected" or detached and "failed" or "done",
+		clean(message or detached or "the supervisor has reloaded the policy"))
 end
 
 ---Handles SIGHUP in a state that must not be interrupted.

@@ -19,6 +19,7 @@ local task = require "core.task"
 ---@field version string
 ---@field policy Policy
 ---@field policy_error string?  why the policy file is not in force
+---@field policy_changed string?  which of its files differ from what was loaded, and what to do
 ---@field state string
 ---@field since number  Unix time
 ---@field running_since number?  see Supervisor
@@ -113,6 +114,7 @@ function report.of(node, hold_back)
 		obstacle = why.reason and not node.person and turn
 			and (turn.refusal and plan_report.refusal(turn.refusal) or steps.obstacle(services.run)) or nil,
 		policy_error = node.policy_error, exit_classes = exit_reasons.CLASSES,
+		policy_changed = not node.policy_error and node.policy_changed or nil,
 		crash_loop = services.etcd:is_crash_looping(),
 		stale = node.state ~= "boot" and node.state ~= "start" and node.state ~= "run",
 		exits = services.etcd.exits, last_exit = services.etcd.last_exit, state_dir_error = services.state_dir.error,
@@ -141,7 +143,8 @@ function report.object(r)
 		state = r.state, since = math.floor(r.since), restarts = restarts, keeper = r.coordinator.held,
 		last_backup = backup and backup.taken or json.null, person = clean(r.person) or json.null,
 		state_dir = clean(r.policy.state_dir), state_dir_error = clean(r.state_dir_error), jobs = jobs,
-		policy_error = clean(r.policy_error), last_good = r.policy.last_good and true,
+		policy_error = clean(r.policy_error), policy_changed = clean(r.policy_changed),
+		last_good = r.policy.last_good and true,
 		denied = (r.host.denied or {})[1] and json.list { table.unpack(r.host.denied) },
 		deleted = deleted[1] and json.list(deleted), last_exit = exit_object(r),
 	}

@@ -16,6 +16,7 @@ local machine = require "supervisor.machine"
 local once = require "util.once"
 local operations = require "operations.operations"
 local ordered = require "supervisor.states.ordered"
+local policy_changes = require "supervisor.policy_changes"
 local problem_log = require "report.log"
 local reload = require "supervisor.reload"
 local restart = require "supervisor.states.restart"
@@ -32,7 +33,7 @@ local supervise = {}
 local DEFAULTS = {
 	term = stop.shut_down, hup = reload.and_resume, exited = restart.on_exit, retry = machine.resume,
 	takeover = suspended.begin, restart = running.on_restart, restart_requested = reload.for_restart,
-	recheck = reload.recheck, order = ordered.begin,
+	reload_requested = reload.on_request, recheck = reload.recheck, order = ordered.begin,
 }
 
 ---@return SupervisorState
@@ -62,7 +63,7 @@ local STATES = {
 	-- etcd was signalled and has not exited yet.
 	stop = state(timer, {
 		timeout = stop.kill, exited = stop.on_exit, term = stop.hurry, hup = reload.in_place, takeover = false,
-		restart = false, restart_requested = false, recheck = false, order = false,
+		restart = false, restart_requested = false, reload_requested = false, recheck = false, order = false,
 	}),
 	-- etcd is stopped for `restore --cluster` or `recover --cluster`. To monitoring, the node is waiting to join.
 	ordered = state(ordered.work, { broken = restart.later }, function() return "boot" end),
@@ -72,7 +73,7 @@ local STATES = {
 	suspended = state(suspended.work, {
 		stop_etcd = suspended.on_stop_etcd, dismissed = suspended.on_dismissed, released = suspended.on_released,
 		exited = suspended.on_exit, hup = reload.in_place, takeover = false, restart = false,
-		restart_requested = false, recheck = false, order = false,
+		restart_requested = false, reload_requested = false, recheck = false, order = false,
 	}, suspended.name),
 }
 
@@ -93,7 +94,7 @@ function supervise.run(policy, options, load, policy_error)
 	local node = {
 		services = services, endpoints = endpoints.new(), options = options, load = load, once = once.new(),
 		states = STATES, since = task.time(), queue = {}, wakeup = task.event(), failures = 0,
-		policy_error = policy_error,
+		policy_error = policy_error, policy_changes = policy_changes.new(),
 	}
 	services.etcd, services.progress = etcd_process.new(function(...) machine.send(node, ...) end), task.event()
 	services.operations, services.coordinator = operations.new(services), coordinator.new(services)

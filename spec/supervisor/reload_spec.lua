@@ -28,6 +28,7 @@ local function running_node(load)
 	local node = {
 		services = services, options = {}, load = load, step = worker.new "step", queue = {}, wakeup = task.event(),
 		endpoints = { publish = nothing, systemd = { begin_reload = nothing, set_reload_error = nothing } },
+		policy_changes = { check = nothing },
 	}
 	node.jobs = { call = nothing, cancel = function() node.step:cancel() end }
 	node.states = { start = { work = function() services.run = maintenance.begin(node) end } }

@@ -512,7 +512,7 @@ static int fs_list(lua_State *L)
 	return 1;
 }
 
-/* fs.stat(path, {follow = false}?) -> {type, size, mode, uid, gid, inode, mtime}
+/* fs.stat(path, {follow = false}?) -> {type, size, mode, uid, gid, inode, device, links, mtime}
  *   | nil, message, code */
 static int fs_stat(lua_State *L)
 {
@@ -540,6 +540,7 @@ static int fs_stat(lua_State *L)
 	put_integer(L, "gid", (lua_Integer)st.st_gid);
 	put_integer(L, "inode", (lua_Integer)st.st_ino);
 	put_integer(L, "device", (lua_Integer)st.st_dev);
+	put_integer(L, "links", (lua_Integer)st.st_nlink);
 	put_number(L, "mtime", (double)st.st_mtim.tv_sec + (double)st.st_mtim.tv_nsec / 1e9);
 	return 1;
 }

@@ -67,7 +67,7 @@ _etcd_bootstrap() {
 	pause,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	resume,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	restart,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
-	reload,*,-*) offers='--timeout --help' kind='' ;;
+	reload,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	defrag,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	cert,*,-*) offers='--lifetime --renew --no-common-name --help' kind='' ;;
 	cert,*) offers='ca client node' kind='' ;;

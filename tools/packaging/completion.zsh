@@ -25,7 +25,7 @@ _etcd-bootstrap() {
 		'pause:stop this node'\''s membership changes and maintenance'
 		'resume:let a paused node continue'
 		'restart:restart this node'\''s etcd when that is safe'
-		'reload:reload the supervisor'\''s policy, as a systemd unit'\''s ExecReload'
+		'reload:make the running supervisor reload the policy'
 		'defrag:defragment every member and clear a NOSPACE alarm'
 		'cert:create a CA, or a client or node certificate'
 		'backup:take, list, verify or export backups'
@@ -100,7 +100,7 @@ _etcd-bootstrap() {
 	pause,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	resume,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	restart,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
-	reload,*,-*) offers='--timeout --help' kind='' ;;
+	reload,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	defrag,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	cert,*,-*) offers='--lifetime --renew --no-common-name --help' kind='' ;;
 	cert,*) offers='ca client node' kind='' ;;

@@ -18,8 +18,12 @@ return function(policy, options)
 	local dir, timeout = policy.state_dir, options.timeout or policy.timeout
 	local deadline, last = task.now() + timeout, nil
 	if fs.stat(dir .. "/pause") then return give_up(exit.REFUSED, "this node is paused; run etcd-bootstrap resume") end
-	local session <close>, message, code = takeover.request_restart(policy)
-	if not session then return give_up(code == "missing" and exit.REFUSED or exit.FAILED, message) end
+	local session <close>, message, code = takeover.request(dir, "restart")
+	if code == "missing" then
+		return give_up(exit.REFUSED, message .. ". Without one, run `etcd-bootstrap finish --gate`, and then restart etcd's "
+			.. "service")
+	end
+	if not session then return give_up(exit.FAILED, message) end
 	repeat
 		local state, text = session:reply()
 		if state == "done" then

@@ -210,6 +210,8 @@ function diagnosis.text(d)
 	if d.nothing then table.insert(lines, "  " .. printable(d.nothing)) end
 	for _, text in ipairs(numbered) do table.insert(lines, "  " .. printable(text)) end
 	if d.policy_note then table.insert(lines, "  " .. printable(d.policy_note)) end
+	local changed = d.supervisor and d.supervisor.policy_changed
+	if changed then table.insert(lines, "  note: " .. printable(changed)) end
 	if d.lost then
 		table.insert(lines, ("\nsurviving members of cluster %s%s:"):format(hex(d.lost.id),
 			(d.survivors[1] or {}).revision and ", highest reported revision first" or ""))

@@ -23,7 +23,8 @@ local function validate(object, running)
 	local S = "string"
 	local B = "boolean"
 	local status = pick(object, { state = S, person = S, policy_error = S, last_good = B, state_dir_error = S,
-		last_exit = "table", jobs = "table", denied = "table", deleted = "table", quiet = B })
+		last_exit = "table", jobs = "table", denied = "table", deleted = "table", quiet = B,
+		policy_changed = running and S or nil })
 	if not status.state then return nil end
 	local exit = pick(status.last_exit, { class = S, reason = S, at = "number", recovered = B, crash_loop = B })
 	local jobs = json.list {}

@@ -9,6 +9,7 @@ local attribution = require "report.attribution"
 ---@field state string
 ---@field person string?
 ---@field policy_error string?
+---@field policy_changed string?  which of the policy's files differ from what was loaded, and what to do
 ---@field last_good boolean?  etcd runs as it last did
 ---@field state_dir_error string?
 ---@field last_exit {class: string, reason: string, at: integer, recovered: boolean?, crash_loop: boolean?}?
@@ -35,7 +36,7 @@ local function of_policy(own_error, status, add)
 			.. status.policy_error, "correct the policy; this node then takes it up by itself")
 	elseif status.policy_error then
 		add("policy-invalid", "the policy was rejected, and the previous one stays in force: " .. status.policy_error,
-			"correct the policy, and reload the service")
+			"correct the policy, and run `etcd-bootstrap reload`")
 	end
 end
 

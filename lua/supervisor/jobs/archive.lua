@@ -350,7 +350,7 @@ function archive:report(f)
 	local advice = message and "fix that, then check the restorable range with `etcd-bootstrap backup --list`"
 	if settings and shortened == 1 and not message then
 		message = ("%s was full, so the WAL archive covers less than backup.window"):format(settings.to.what)
-		advice = "enlarge the store, or lower backup.window or backup.keep; then reload the supervisor"
+		advice = "enlarge the store, or lower backup.window or backup.keep; then run `etcd-bootstrap reload`"
 	end
 	local waiting = archives and not self.active
 	return {

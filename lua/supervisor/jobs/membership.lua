@@ -35,7 +35,7 @@ end)
 function membership.needs_policy() return true end
 
 local DAY = 86400 -- seconds
-local FIX_POLICY = "correct the policy, and reload the service; replace no node until then"
+local FIX_POLICY = "correct the policy, and run `etcd-bootstrap reload`; replace no node until then"
 local SETTLE = 10 -- seconds after which etcd has applied a requested change, or never will
 local TRIAL_PASSES = 6 -- between two trials of a working `decide`, whose result may depend on the time or on a file
 local CHANGES = { promote = "promotion", add = "addition", update = "update" }

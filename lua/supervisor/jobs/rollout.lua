@@ -41,7 +41,7 @@ end
 
 ---@private
 function rollout:reply(state, message)
-	if self.manual then takeover.reply(self.services.policy.state_dir, state, message) end
+	if self.manual then takeover.reply(self.services.policy.state_dir, "restart", state, message) end
 	self.manual = state == "waiting" and self.manual or nil
 end
 
@@ -208,7 +208,8 @@ function rollout:exited(exit)
 end
 
 function rollout:report()
-	local advice = "fix or undo the change and reload the service; to try the same again, run `etcd-bootstrap restart`"
+	local advice = "fix or undo the change and run `etcd-bootstrap reload`; to try the same again, run "
+		.. "`etcd-bootstrap restart`"
 	local report, changes = self.tracker:report(advice, self.failure), self.services.etcd.child and self.changes or {}
 	report.summary = changes[1] and "Pending restart: " .. table.concat(changes, ", ")
 	report.status = self.changes and changes

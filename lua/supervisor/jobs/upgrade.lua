@@ -222,7 +222,7 @@ function upgrade:exited(exit)
 end
 
 function upgrade:report()
-	return self.tracker:report("fix that and reload the service; the older etcd keeps running", self.error)
+	return self.tracker:report("fix that and run `etcd-bootstrap reload`; the older etcd keeps running", self.error)
 end
 
 return upgrade

@@ -58,7 +58,7 @@ local function stale_hidden_data(node, f)
 	if f.data_dir.state ~= "hidden" or not id or not cluster or not cluster.strong then return nil end
 	if facts.listed(cluster, id) then return nil end
 	return ("local member %s was removed from the cluster. To rejoin, move `member/` out of etcd's data directory "
-		.. "and reload the service"):format(plan.hex(id))
+		.. "and run `etcd-bootstrap reload`"):format(plan.hex(id))
 end
 
 local function port_conflict(run, turn)

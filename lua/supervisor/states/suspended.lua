@@ -33,7 +33,7 @@ function suspended.listen(node)
 		task.sleep(IDLE_POLL)
 		local request, message = takeover.pending(node.services.policy.state_dir)
 		if node.once("takeover", message) then log.warn(tostring(message)) end
-		local event = request and (request.action == "restart" and "restart_requested" or "takeover")
+		local event = request and (takeover.suspends(request) and "takeover" or request.action .. "_requested")
 		if request and event then machine.send(node, event, request.command) end
 	end
 end
@@ -79,7 +79,7 @@ function suspended.work(node)
 	local _ <close> = setmetatable({}, { __close = function() observer:cancel() end })
 	while true do
 		local request = takeover.pending(dir)
-		if request and request.action ~= "restart" then
+		if request and takeover.suspends(request) then
 			if request.action ~= "suspend" and node.services.etcd.child then return "stop_etcd", request end
 			if request.action == "exit" then return "dismissed", request end
 			takeover.acknowledge(dir)

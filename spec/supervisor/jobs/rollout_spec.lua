@@ -37,7 +37,7 @@ describe("the rollout job", function()
 			end }, { __index = pending }),
 			["reconcile.observe.links"] = { dial = function() return node.unreachable or {}, node.tls_failure end },
 			["operations.takeover"] = { active = function() return true end,
-				reply = function(_, state) node.reply = state end },
+				reply = function(_, _, state) node.reply = state end },
 		}).new(services)
 	end)
 
