@@ -135,13 +135,18 @@ function Namespace:drain(name)
 	return self:await_pod(name, old)
 end
 
+---Makes the test's own requests to a Service's DNS name reach its cluster IP. Returns that name.
+function Namespace:resolve(service)
+	local host = ("%s.%s.svc.cluster.local"):format(service, self.name)
+	http.lead(host, 2379, assert(self:get("services/" .. service)).spec.clusterIP)
+	return host
+end
+
 ---Starts the writer of tools/chaos on a Service with a cluster IP. Its `url` has the Service's DNS name.
 ---@param service string
 ---@param tls Tls?  files on the host
 function Namespace:writer(service, tls)
-	local host = ("%s.%s.svc.cluster.local"):format(service, self.name)
-	http.lead(host, 2379, assert(self:get("services/" .. service)).spec.clusterIP)
-	local url = ("%s://%s:2379"):format(tls and "https" or "http", host)
+	local url = ("%s://%s:2379"):format(tls and "https" or "http", self:resolve(service))
 	local started = writer.start(function() return { url } end, tls, 0.15)
 	started.url = url
 	table.insert(self.writers, started)
