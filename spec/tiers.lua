@@ -125,9 +125,10 @@ return {
 			conda = { "kubernetes", "helm", "helm3" } },
 		sources = { "lua/providers/kubernetes.lua", "examples/kubernetes", "examples/static-pod.lua", "lua/restore/",
 			"docs/guides/", "docs/runbooks/accidental-delete.md", "lua/cli/restore_prefix.lua", "lua/cli/undo_delete.lua",
-			"lua/backup/archive/deletion_mark.lua", "lua/etcd/kubernetes_objects.lua", "examples/helm/", "examples/alerts.yaml" },
+			"lua/backup/archive/deletion_mark.lua", "lua/etcd/kubernetes_objects.lua", "examples/helm/", "examples/alerts.yaml",
+			"tools/publish" },
 		specs = { "integration/examples/control_plane", "integration/examples/kubernetes_undo",
-			"integration/cloud/kubernetes", "integration/examples/helm" },
+			"integration/cloud/kubernetes", "integration/examples/helm", "tools/publish" },
 	},
 	{
 		name = "clients", jobs_per_core = 1,

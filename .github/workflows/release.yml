@@ -1,5 +1,8 @@
-# Tests a tag, builds its packages and attaches them to a release.
-# This workflow is checked with actionlint, but has not run on GitHub yet.
+# Tests a tag, pushes its container image and Helm chart, and creates a release with its packages.
+# Nothing is pushed until every test and build has passed, and the release comes last.
+#
+# Set the repository's variable REGISTRY to the host name of GitHub's container registry.
+# This workflow is only checked with actionlint. It has not run on GitHub yet, and the image has not been built on arm64.
 name: Release
 
 on:
@@ -8,6 +11,9 @@ on:
 
 permissions:
   contents: read
+
+env:
+  REGISTRY: ${{ vars.REGISTRY }}
 
 jobs:
   test:
@@ -41,8 +47,51 @@ jobs:
             build/notes.md
           if-no-files-found: error
 
+  # On a runner of each architecture, because compiling etcdutl under emulation is slow.
+  image:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: tools/publish image build/publish
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image-${{ matrix.runner }}
+          path: build/publish
+          if-no-files-found: error
+
+  push:
+    needs: [test, build, image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: image-*
+          merge-multiple: true
+          path: build/publish
+      - run: tools/publish chart build/publish
+      - name: Log in to the registry
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          printenv TOKEN | docker login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY"
+          printenv TOKEN | helm registry login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY"
+      - run: tools/publish push build/publish
+
   publish:
-    needs: [test, build]
+    needs: push
     runs-on: ubuntu-24.04
     permissions:
       contents: write

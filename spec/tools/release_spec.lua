@@ -4,21 +4,23 @@ local fs = require "core.fs"
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 
-local MAN_PAGE = "tools/packaging/etcd-bootstrap.1"
+local MAN_PAGE, CHART = "tools/packaging/etcd-bootstrap.1", "examples/helm/etcd-bootstrap/Chart.yaml"
 
--- Returns the versions that the Makefile, the man page and the changelog below a directory name.
+-- Returns the versions that the Makefile, the man page, the changelog and the chart below a directory name.
 local function versions(dir)
 	return {
 		assert(fs.read(dir .. "/Makefile")):match "\nVERSION  = (%S+)\n",
 		assert(fs.read(dir .. "/" .. MAN_PAGE)):match "\n%.Os etcd%-bootstrap (%S+)\n",
 		assert(fs.read(dir .. "/CHANGELOG.md")):match "\n## ([%d.]+), %d+%-%d+%-%d+\n",
+		assert(fs.read(dir .. "/" .. CHART)):match "\nversion: (%S+)\n",
+		assert(fs.read(dir .. "/" .. CHART)):match '\nappVersion: "(%S+)"\n',
 	}
 end
 
 describe("the version", function()
-	it("is the same in the binary, the Makefile, the man page and the changelog", function()
+	it("is the same in the binary, the Makefile, the man page, the changelog and the chart", function()
 		local version = proc.version():gsub("%+dev$", "")
-		assert.same({ version, version, version }, versions ".")
+		assert.same({ version, version, version, version, version }, versions ".")
 		assert.equal(proc.version() .. "\n", assert(proc.run { timeout = 60, "tools/release", "--version" }).stdout)
 	end)
 end)
@@ -27,7 +29,7 @@ describe("tools/release", function()
 	local here
 	before_each(function()
 		here = scratch.new()
-		assert(proc.run { "cp", "--parents", "tools/release", MAN_PAGE, here.dir })
+		assert(proc.run { "cp", "--parents", "tools/release", MAN_PAGE, CHART, here.dir })
 		here:write("Makefile", "\nVERSION  = 1.9.0\n")
 		here:write("tools/static/fetch", '#!/bin/sh\necho "$@" >tools/static/arguments', "0755")
 		here:write("CHANGELOG.md", "# Changelog\n\n## Unreleased\n\n### Added\n\n- New.\n\n## 1.9.0, 2026-01-01\n\n- Old.\n")
@@ -47,7 +49,7 @@ describe("tools/release", function()
 
 	it("sets the version everywhere, and prints that version's notes", function()
 		assert.equal(0, release "1.10.0".status)
-		assert.same({ "1.10.0", "1.10.0", "1.10.0" }, versions(here.dir))
+		assert.same({ "1.10.0", "1.10.0", "1.10.0", "1.10.0", "1.10.0" }, versions(here.dir))
 		assert.equal("\n### Added\n\n- New.\n\n", release("--notes", "v1.10.0").stdout)
 	end)
 
