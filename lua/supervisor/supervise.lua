@@ -6,6 +6,7 @@ local boot = require "supervisor.states.boot"
 local coordinator = require "supervisor.coordinator"
 local endpoints = require "supervisor.endpoints"
 local etcd_process = require "supervisor.etcd_process"
+local exec_sessions = require "supervisor.exec_sessions"
 local exit = require "reconcile.exit"
 local fallback = require "supervisor.fallback"
 local history = require "supervisor.history"
@@ -100,7 +101,11 @@ function supervise.run(policy, options, load, policy_error)
 	services.operations, services.coordinator = operations.new(services), coordinator.new(services)
 	services.fallback, services.rolling = fallback.new(services), rolling.new(services)
 	node.jobs, node.standby = jobs.new(services), standby.new(services)
-	function options.signal(name) machine.send(node, name == "HUP" and "hup" or "term", name) end
+	local terminated
+	function options.signal(name)
+		terminated = terminated or name ~= "HUP"
+		machine.send(node, name == "HUP" and "hup" or "term", name)
+	end
 	local unit = node.endpoints.systemd
 	local systemd = task.spawn(unit.attend, unit, options.policy, function() machine.send(node, "hup") end)
 	local listener = task.spawn(suspended.listen, node)
@@ -115,7 +120,8 @@ function supervise.run(policy, options, load, policy_error)
 	systemd:cancel()
 	listener:cancel()
 	node.endpoints:close()
-	services.state_dir:close()
+	services.state_dir:close() -- a command may be waiting for that
+	exec_sessions.await(function() return terminated end)
 	return status
 end
 

@@ -18,4 +18,9 @@ function pid_namespace.pid(run)
 	return (world.read(("/proc/%d/task/%d/children"):format(run.pid, run.pid)) or ""):match "%d+"
 end
 
+--- Returns the `wrap` that starts a command inside a run's namespaces, as `docker exec` does.
+function pid_namespace.enter(run, ...)
+	return { "nsenter", "--target", pid_namespace.pid(run), "--pid", "--mount", "--wd", ... }
+end
+
 return pid_namespace
