@@ -9,7 +9,7 @@ local TEMPLATE = [[
 -- etcd-bootstrap policy for $title, with mutual TLS and hourly backups.
 -- Edit it, install it as /etc/etcd-bootstrap.lua on every node, and validate it
 -- with `etcd-bootstrap check`. Run `etcd-bootstrap supervise` as the service.
-local pki = "/etc/etcd/pki/"
+local pki = "/etc/etcd/pki/"$locals
 
 return {
 	-- $comment
@@ -59,6 +59,23 @@ local ISSUED_CERTIFICATES = [[
 			issue = { ca_cert = pki .. "ca.crt", ca_key = pki .. "ca.key", lifetime = "30d" },
 		},]]
 
+-- `check` also runs outside a pod.
+local NAMESPACE = [[
+
+local namespace = fs.read "/var/run/secrets/kubernetes.io/serviceaccount/namespace" or "default"
+local service = "etcd." .. namespace]]
+
+local SERVICE_CERTIFICATES = [[
+		-- Each pod signs and renews a certificate for its own address. To keep the CA
+		-- key out of the pods, replace ca_key with a command that calls Vault or step-ca.
+		tls = {
+			issue = {
+				ca_cert = pki .. "ca.crt", ca_key = pki .. "ca.key", lifetime = "30d",
+				-- The names under which clients reach the Service. Add those of any other Service.
+				names = { "etcd", service, service .. ".svc", service .. ".svc.cluster.local" },
+			},
+		},]]
+
 local COMPACTION = [[
 
 		-- Discard history older than an hour; otherwise the database grows until it reaches its quota.
@@ -95,7 +112,7 @@ local DYNAMIC_DNS = 'rfc2136 { server = "10.0.0.53", zone = "example.com", name 
 local DEFAULTS = {
 	extra = COMPACTION, register = "", registrar = DYNAMIC_DNS,
 	registrar_comment = "The DNS server must accept dynamic updates (RFC 2136) signed with this TSIG key.",
-	size = "", etcd = "", keep = "", data_dir = '"/var/lib/etcd"', tls = ISSUED_CERTIFICATES,
+	locals = "", size = "", etcd = "", keep = "", data_dir = '"/var/lib/etcd"', tls = ISSUED_CERTIFICATES,
 	store_comment = "Backups go to this path. Mount shared storage, such as NFS, that survives the loss of all nodes.",
 	store = 'directory { path = "/mnt/etcd-backups" }',
 }
@@ -144,7 +161,7 @@ local PROVIDERS = {
 	kubernetes = {
 		title = "Kubernetes", discover = 'kubernetes.endpoints { service = "etcd" }',
 		comment = "Finds the etcd pods behind the StatefulSet's headless Service. Manifests: examples/kubernetes.yaml.",
-		data_dir = '"/data/etcd"',
+		data_dir = '"/data/etcd"', locals = NAMESPACE, tls = SERVICE_CERTIFICATES,
 		etcd = ' -- mount the persistent volume at /data\n\t\taddress = "hostname",\n\t\tlisten = "any",',
 		keep = '\n\t\tlisten = "0.0.0.0:2382", -- serves /readyz to the kubelet',
 	},
@@ -186,9 +203,10 @@ local function field(provider, name)
 end
 
 local function for_kubernetes(provider, version)
-	local fixed = FIXED_ADDRESSES[provider]
+	local fixed, tls = FIXED_ADDRESSES[provider], field(provider, "tls")
 	return {
-		title = "Kubernetes' etcd on " .. field(provider, "title"), tls = ISSUED_CERTIFICATES,
+		title = "Kubernetes' etcd on " .. field(provider, "title"),
+		tls = tls == OWN_CERTIFICATES and ISSUED_CERTIFICATES or tls,
 		extra = KUBEADM_SETTINGS:format(etcd_version.at_least(version, "3.6") == false and BEFORE_3_6 or SINCE_3_6),
 		register = STABLE_NAME:format(fixed and "Enable it unless a new node always takes over its predecessor's address."
 			or field(provider, "registrar_comment"), fixed and "-- " or "", field(provider, "registrar")),

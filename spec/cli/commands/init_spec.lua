@@ -55,6 +55,21 @@ describe("init", function()
 		end)
 	end
 
+	for _, options in ipairs { "", "--for kubernetes" } do
+		it(("names the Service in the pod's namespace in the certificates of init kubernetes %s"):format(options), function()
+			if not os.execute "unshare --mount true 2>/dev/null" then pending "needs a mount namespace" end
+			local here = scratch.new()
+			finally(function() here:remove() end)
+			here:write("names.lua", 'print(table.concat(require "config.load".load "p.lua".etcd.tls.issue.names, " "))')
+			local result = assert(proc.run { timeout = 20, "unshare", "--mount", "sh", "-ec", [[
+				binary=$(realpath "$0"); cd "$1"; "$binary" init kubernetes $2 >p.lua
+				mount -t tmpfs none /var/run; mkdir -p /var/run/secrets/kubernetes.io/serviceaccount
+				printf shop >/var/run/secrets/kubernetes.io/serviceaccount/namespace
+				"$binary" lua names.lua]], BINARY, here.dir, options })
+			assert.equal("etcd etcd.shop etcd.shop.svc etcd.shop.svc.cluster.local\n", result.stdout, result.stderr)
+		end)
+	end
+
 	it("uses the names of the installed etcd for kubeadm's settings", function()
 		local extra = for_kubernetes("static", "3.5.21").etcd.extra
 		assert.same({ "5s", "true" }, { extra.ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL,
