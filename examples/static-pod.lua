@@ -1,7 +1,8 @@
 -- Writes a static pod manifest for etcd on three Kubernetes control plane nodes, with mutual TLS. Put the CA into
 -- `pki`, and run `kubeadm init phase certs etcd-server` and `etcd-peer` on each. Run this before the kubelet starts:
 --
---	[Service]                                   # in /etc/systemd/system/kubelet.service.d/etcd.conf
+--	# /etc/systemd/system/kubelet.service.d/etcd.conf
+--	[Service]
 --	ExecStartPre=/usr/local/bin/etcd-bootstrap run /etc/etcd-bootstrap.lua
 --	TimeoutStartSec=0
 local pki = "/etc/kubernetes/pki/etcd/"

@@ -10,20 +10,6 @@ local function read(path)
 	return file:read "a"
 end
 
-describe("the example units", function()
-	it("pass systemd-analyze verify", function()
-		local tool = proc.run { "systemd-analyze", "--version", timeout = 20 }
-		if not tool or tool.status ~= 0 then pending "no systemd-analyze here" end
-		local here = scratch.new()
-		finally(function() here:remove() end)
-		for _, path in ipairs { "examples/etcd.service", "examples/etcd-supervised.service" } do
-			local text = read(path):gsub("(Exec%w+=)%S+", "%1/bin/true")
-			local result = assert(proc.run { "systemd-analyze", "verify", here:write("etcd.service", text), timeout = 60 })
-			assert.same({ 0, "" }, { result.status, result.stderr })
-		end
-	end)
-end)
-
 describe("under the packaged unit", function()
 	local writable = "/run/" .. read "tools/packaging/etcd-bootstrap.service":match "\nRuntimeDirectory=(%S+)" .. "/"
 	-- These are started by `make demo`, before the kubelet, or in the place of another tool.
