@@ -11,10 +11,12 @@ local minio = { KMS_KEY = "backups" }
 minio.credentials = { AWS_ACCESS_KEY_ID = "tester", AWS_SECRET_ACCESS_KEY = "testersecret", AWS_EC2_METADATA_DISABLED = "true" }
 
 ---Starts a server that ends with the world.
+---@param address string?  the default is one of the world's
 ---@return {endpoint: string, ca: string}
-function minio.start(w)
+function minio.start(w, address)
+	address = address or w:address "minio"
 	local cache = os.getenv "ETCD_BOOTSTRAP_CACHE" or os.getenv "HOME" .. "/.cache/etcd-bootstrap"
-	local program, certs, address = cache .. "/conda/minio/bin/minio", w.root .. "/certs", w:address "minio"
+	local program, certs = cache .. "/conda/minio/bin/minio", w.root .. "/certs"
 	assert(fs.stat(program), "MinIO is not installed; run tools/conda/install minio")
 	assert(fs.mkdir(certs))
 	pki.authority(certs)

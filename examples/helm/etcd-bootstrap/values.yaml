@@ -3,11 +3,6 @@
 # The number of members. 0 stops the cluster and keeps its members and data.
 replicaCount: 3
 
-scaleDown:
-  # Whether surplus pods remove their members when replicaCount is lowered. The default is true, unless you set `policy`.
-  # Then enable it only if your policy has `scale_down = true` in kubernetes.endpoints and `resize = true` in keep, as
-  # `require "chart"` gives it. Otherwise every pod that stops would remove its member.
-  enabled:
 # etcd may take 120 s to stop. A surplus pod has the rest of this time to remove its member.
 terminationGracePeriodSeconds: 300
 

@@ -52,8 +52,7 @@ local function policy(objects, pod_ip)
 	end
 	local env = { os = { getenv = function() return pod_ip end }, kubernetes = { endpoints = recorder "endpoints" } }
 	for _, name in ipairs { "directory", "s3", "gcs", "azure_blob" } do env[name] = recorder(name) end
-	local files = objects.ConfigMap.data
-	return assert(load(files["chart.lua"] or files["policy.lua"], "policy", "t", env))()
+	return assert(load(objects.ConfigMap.data["policy.lua"], "policy.lua", "t", env))()
 end
 
 describe("the chart's policy", function()
@@ -153,18 +152,11 @@ describe("the chart", function()
 		end
 	end)
 
-	it("has the preStop hook only together with the settings that make it safe", function()
-		local function scale_down(values)
-			local objects = helm.render(values)
-			local p, lifecycle = policy(objects), pod(objects).containers[1].lifecycle
-			return { p.discover.scale_down, p.keep.resize, lifecycle and table.concat(lifecycle.preStop.exec.command, " ") }
-		end
-		local on = { true, true, "etcd-bootstrap leave --if-surplus --timeout 180s" }
-		assert.same(on, scale_down {})
-		assert.same({}, scale_down { scaleDown = { enabled = false } })
-		assert.same({}, scale_down { policy = "mine" })
-		assert.same(on, scale_down { policy = "mine", scaleDown = { enabled = true } })
-		assert.matches(" 480s$", scale_down { terminationGracePeriodSeconds = 600 }[3])
+	it("gives a surplus pod the time to retire that etcd does not need to stop", function()
+		local objects = helm.render { terminationGracePeriodSeconds = 600 }
+		assert.same({ true, true }, { policy(objects).discover.scale_down, policy(objects).keep.resize })
+		assert.same({ "etcd-bootstrap", "leave", "--if-surplus", "--timeout", "480s" },
+			pod(objects).containers[1].lifecycle.preStop.exec.command)
 	end)
 
 	it("restarts the pods when the policy or a script changes", function()

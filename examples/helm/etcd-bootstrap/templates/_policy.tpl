@@ -1,9 +1,3 @@
-{{/* "true" if surplus pods remove their members, and otherwise empty. */}}
-{{- define "etcd-bootstrap.scaleDown" -}}
-{{- $enabled := (.Values.scaleDown | default dict).enabled }}
-{{- if ternary $enabled (not .Values.policy) (kindIs "bool" $enabled) }}true{{ end }}
-{{- end }}
-
 {{/* The policy that the values describe. It must not depend on replicaCount, or scaling would restart every pod. */}}
 {{- define "etcd-bootstrap.policy" -}}
 {{- $lua := "etcd-bootstrap.lua" -}}
@@ -15,9 +9,7 @@ return {
     service = {{ include $lua (include "etcd-bootstrap.headless" .) }},
     namespace = {{ include $lua .Release.Namespace }},
     domain = {{ include $lua .Values.clusterDomain }},
-    {{- if include "etcd-bootstrap.scaleDown" . }}
     scale_down = true,
-    {{- end }}
   },
   etcd = {
     token = {{ include $lua (.Values.etcd.token | default (include "etcd-bootstrap.id" .)) }},
@@ -56,9 +48,7 @@ return {
     listen = ipv6 and "[::]:2382" or "0.0.0.0:2382",
     defrag = true,
     restart_hung = "2m",
-    {{- if include "etcd-bootstrap.scaleDown" . }}
     resize = true,
-    {{- end }}
   },
   {{- if .Values.backup.enabled }}
   backup = {

@@ -110,12 +110,10 @@ spec:
               containerPort: 2381
             - name: metrics # the supervisor's, with its status page
               containerPort: 2382
-          {{- if include "etcd-bootstrap.scaleDown" . }}
           lifecycle:
-            preStop:
+            preStop: # ends at once, unless replicaCount has made this pod surplus
               exec:
                 command: [etcd-bootstrap, leave, --if-surplus, --timeout, {{ sub .Values.terminationGracePeriodSeconds 120 }}s]
-          {{- end }}
           {{- if .Values.auth.enabled }}
           startupProbe:
             exec:
