@@ -1,0 +1,139 @@
+-- Scaling a StatefulSet on real kubelets, under a writer. SEED=N plays another random history.
+--
+-- Invariant: a member is removed only if its ordinal lies beyond at least one replica, and no acknowledged write is lost.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local chart = require "spec.integration.containers.chart"
+local kubernetes = require "spec.integration.containers.kubernetes"
+local world = require "spec.integration.world"
+
+local SEED = tonumber(os.getenv "SEED") or 1
+local STEPS = 5
+local GUIDE = world.read "docs/guides/kubernetes.md"
+
+local function names(count)
+	local list = {}
+	for ordinal = 0, count - 1 do table.insert(list, "etcd-" .. ordinal) end
+	return table.concat(list, " ")
+end
+
+local function await_size(ns, writer, count)
+	ns:await_ready "etcd"
+	return ns:await_members(writer, names(count))
+end
+
+local function assert_kept(before, after)
+	for name, member in pairs(after.by) do
+		world.invariant(assert.equal, (before.by[name] or member).id, member.id, name .. " was removed")
+	end
+end
+
+local function assert_no_hook_failed(ns)
+	assert.equal("", ns:run "kubectl get events --field-selector reason=FailedPreStopHook -o custom-columns=:message --no-headers")
+end
+
+kubernetes.describe("scaling", function(it)
+	it("takes the chart from five members to three, to one, back over the old claims, and through zero", function(ns)
+		local release = chart.release(ns)
+		release:apply { replicaCount = 3 }
+		local writer = ns:writer "etcd"
+		local members, first = await_size(ns, writer, 3), ns:get "pods/etcd-0"
+		for _, count in ipairs { 5, 3, 1, 3 } do
+			release:submit { replicaCount = count }
+			local before = members
+			members = await_size(ns, writer, count)
+			assert_kept(before, members)
+			ns:verify(writer)
+		end
+		assert.equal(first.metadata.uid, ns:get "pods/etcd-0".metadata.uid, "scaling restarted a pod")
+
+		release:apply { replicaCount = 0 }
+		release:apply { replicaCount = 3 }
+		assert.equal(members.ids, await_size(ns, writer, 3).ids)
+		ns:verify(writer)
+		assert_no_hook_failed(ns)
+	end)
+
+	it("removes no member while the pods may not list StatefulSets, and names `replicas` as the cure", function(ns)
+		local release = chart.release(ns)
+		release:apply { replicaCount = 3 }
+		local writer = ns:writer "etcd"
+		local members = await_size(ns, writer, 3)
+		local rules = ns:run "kubectl get role etcd -o jsonpath={.rules}"
+		ns:run(("kubectl patch role etcd -p '{\"rules\":%s}'"):format(rules:gsub("statefulsets", "deployments")))
+		ns:wait(function() return ns:try(("kubectl auth can-i list statefulsets --as system:serviceaccount:%s:etcd"):format(ns.name)) == 1 end,
+			30, "the role has changed")
+		ns:run "kubectl scale statefulset etcd --replicas 1; kubectl wait --for delete pod/etcd-1 pod/etcd-2 --timeout 5m"
+		ns:run(("kubectl patch role etcd -p '{\"rules\":%s}'"):format(rules))
+
+		local report = ns:wait(function()
+			local _, output = ns:try "kubectl exec etcd-0 -- etcd-bootstrap diagnose"
+			return output:find "`replicas` is 1.*Set it to 3 again" and output, output
+		end, 60, "diagnose names replicas")
+		assert.not_matches("etcd%-bootstrap recover", report)
+		assert.not_matches("correct the host name", report)
+		ns:run "kubectl scale statefulset etcd --replicas 3"
+		assert.equal(members.ids, await_size(ns, writer, 3).ids)
+		ns:verify(writer)
+	end)
+
+	it("leaves the plain manifest's members to the printed commands, until it has the guide's settings", function(ns)
+		local manifest = world.read "examples/kubernetes.yaml":gsub("image: etcd%-bootstrap", "image: " .. ns:image "etcd-bootstrap")
+			:gsub("minReadySeconds: %d+", "minReadySeconds: 5")
+		ns:apply((manifest:gsub("replicas: 3", "replicas: 5")))
+		ns:run "kubectl create service clusterip client --tcp=2379; kubectl set selector service client app=etcd"
+		ns:await_ready "etcd"
+		local writer = ns:writer "client"
+		ns:await_members(writer, names(5))
+		ns:apply(manifest)
+		ns:await_ready "etcd"
+		local report = ns:wait(function()
+			local _, output = ns:try "kubectl exec etcd-0 -- etcd-bootstrap diagnose"
+			return output:find "`replicas` is 3.*etcd%-3.*etcd%-4" and output, output
+		end, 60, "diagnose names replicas")
+		assert.not_matches("correct the host name", report)
+		for command in report:gmatch "`(etcd%-bootstrap evict [^`]*)`" do ns:run("kubectl exec etcd-0 -- " .. command) end
+		ns:await_members(writer, names(3))
+
+		local section = GUIDE:match "### Scaling down without the chart\n.*"
+		local keys, hook = section:match "```lua\n(.-)```", section:match "```yaml\n(.-)```"
+		manifest = manifest:gsub("\n    \tkeep [^\n]*", ""):gsub("\n    \tdiscover [^\n]*", (("\n" .. keys):gsub("\n", "\n    \t")))
+			:gsub("\n          readinessProbe:", ("\n" .. hook):gsub("\n", "\n          ") .. "readinessProbe:")
+			:gsub("terminationGracePeriodSeconds: %d+", "terminationGracePeriodSeconds: " .. section:match "Seconds` to (%d+)")
+		ns:apply(manifest)
+		ns:await_ready "etcd"
+		ns:apply((manifest:gsub("replicas: 3", "replicas: 2")))
+		await_size(ns, writer, 2)
+		ns:verify(writer)
+	end)
+
+	it(("keeps its invariant through a random history (SEED=%d)"):format(SEED), function(ns)
+		math.randomseed(SEED)
+		local history = {}
+		for step = 1, STEPS do history[step] = { count = math.random(5), beside = math.random(4), pod = math.random(0, 59) } end
+		local release, count = chart.release(ns), 3
+		release:apply { replicaCount = count }
+		local writer = ns:writer "etcd"
+		local members = await_size(ns, writer, count)
+		for step, event in ipairs(history) do
+			local staying = "etcd-" .. event.pod % math.min(count, event.count)
+			local beside = ({ "nothing", "a rollout", "a deleted pod", "zero" })[event.beside]
+			print(("step %d: from %d to %d, with %s (%s)"):format(step, count, event.count, beside, staying))
+			if beside == "zero" then
+				release:apply { replicaCount = 0 }
+				release:apply { replicaCount = count }
+			end
+			if beside == "a rollout" then release:set { podAnnotations = { step = tostring(step) } } end
+			release:submit { replicaCount = event.count }
+			if beside == "a deleted pod" then
+				local old = assert(ns:get("pods/" .. staying))
+				assert(ns:request("DELETE", "pods/" .. staying))
+				ns:await_pod(staying, old)
+			end
+			local before = members
+			count, members = event.count, await_size(ns, writer, event.count)
+			assert_kept(before, members)
+			ns:verify(writer)
+		end
+	end)
+end)
