@@ -43,8 +43,8 @@ jobs:
       image: debian:12
       # The specs create namespaces, mount file systems and boot systemd. --init reaps orphaned processes.
       options: --privileged --init
-      # The group `lifecycle` keeps the upper layers of overlays in /tmp, and Linux refuses one on the container's own
-      # overlayfs. Docker gives an anonymous volume the mode of the image's directory.
+      # The groups `lifecycle` and `containers` keep the upper layers of overlays in /tmp, and Linux refuses one on the
+      # container's own overlayfs. Docker gives an anonymous volume the mode of the image's directory.
       volumes: [/tmp]
     env:
       REQUIRE_REAL: 1
