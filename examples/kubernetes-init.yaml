@@ -1,5 +1,6 @@
 # A three-member etcd cluster in etcd's own image.  An init container, built from the Dockerfile, joins or bootstraps
-# the cluster and writes etcd's configuration file.
+# the cluster and writes etcd's configuration file.  A sidecar does the same whenever etcd stays down, and runs the
+# commands of `kubectl exec`.
 #
 #	kubectl apply -f kubernetes-init.yaml
 apiVersion: v1
@@ -48,6 +49,8 @@ spec:
     metadata:
       labels:
         app: etcd
+      annotations:
+        kubectl.kubernetes.io/default-container: sidecar
     spec:
       serviceAccountName: etcd
       affinity:
@@ -73,7 +76,9 @@ spec:
       containers:
         - name: etcd
           image: etcd:v3.6.5
-          command: ["/usr/local/bin/etcd", "--config-file=/config/etcd.yaml"]
+          # This path resolves only while the WAL directory exists. The kubelet restarts etcd without the init
+          # container, and on an empty disk the old member would vote without the writes that it had acknowledged.
+          command: ["/usr/local/bin/etcd", "--config-file=/data/etcd/member/wal/../../../../config/etcd.yaml"]
           readinessProbe:
             httpGet:
               path: /health
@@ -83,6 +88,30 @@ spec:
               mountPath: /data
             - name: config
               mountPath: /config
+        - name: sidecar
+          image: etcd-bootstrap
+          command:
+            - sh
+            - -c
+            - |
+              trap 'exit 0' TERM
+              while sleep 10; do
+                curl --silent --noproxy '*' --max-time 5 --output /dev/null http://127.0.0.1:2380/version
+                [ $? = 7 ] || continue # 7 means that nothing listens
+                rm -f /config/etcd.yaml # etcd must not start while `run` replaces its data
+                etcd-bootstrap run
+              done &
+              wait
+          env:
+            - name: ETCD_BOOTSTRAP_POLICY
+              value: /policy/policy.lua
+          volumeMounts:
+            - name: data
+              mountPath: /data
+            - name: config
+              mountPath: /config
+            - name: policy
+              mountPath: /policy
       volumes:
         - name: config
           emptyDir: {}
