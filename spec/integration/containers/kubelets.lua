@@ -12,8 +12,6 @@ local kubelets = {}
 
 kubelets.NODES = { "node-1", "node-2", "node-3" }
 kubelets.PROGRAMS = isolated.cache .. "/conda/cluster/bin"
--- CoreDNS serves the cluster under this domain too.
-kubelets.OTHER_DOMAIN = "k8s.example"
 
 local CONTROL, SERVICES, PODS = nodes.SUBNET .. ".10", "10.96.0.0/16", "10.244.0.0/16"
 local URL, TOKEN = "https://" .. CONTROL .. ":6443", "admin-token"
@@ -35,17 +33,17 @@ local CONTROL_PLANE = {
 }
 
 local PROXY = "/mnt/servers/kube-proxy --conntrack-max-per-core=0 --oom-score-adj=0 --cluster-cidr=" .. PODS .. KUBECONFIG
-local KUBELET = "/mnt/servers/kubelet --config=/etc/kubelet.json --node-ip=%s" .. KUBECONFIG
+local KUBELET = "/mnt/servers/kubelet --config=/etc/kubelet.json --node-ip=%s --cluster-domain=%s" .. KUBECONFIG
 
 -- As with kubeadm, records have a TTL of 30 s, and CoreDNS does not cache the cluster's own.
-local COREFILE = ([[
+local COREFILE = [[
 .:53 {
-	kubernetes cluster.local %s in-addr.arpa {
+	kubernetes %s in-addr.arpa {
 		kubeconfig /mnt/cluster/kubeconfig test
 		ttl 30
 	}
 }
-]]):format(kubelets.OTHER_DOMAIN)
+]]
 
 -- The nodes have no cgroup controllers, and may not lower an OOM score.
 local CONTAINERD = [[
@@ -62,7 +60,7 @@ local KUBELET_CONFIG = {
 	apiVersion = "kubelet.config.k8s.io/v1beta1", kind = "KubeletConfiguration",
 	authentication = { anonymous = { enabled = true }, webhook = { enabled = false } },
 	authorization = { mode = "AlwaysAllow" },
-	clusterDNS = { CONTROL }, clusterDomain = "cluster.local", resolvConf = "",
+	clusterDNS = { CONTROL }, resolvConf = "",
 	cgroupDriver = "cgroupfs", cgroupsPerQOS = false, enforceNodeAllocatable = { "none" }, oomScoreAdj = 0,
 	maxOpenFiles = 20000, localStorageCapacityIsolation = false, failSwapOn = false,
 	evictionHard = { ["memory.available"] = "0%" }, imageGCHighThresholdPercent = 100,
@@ -132,12 +130,12 @@ local function add_node(site, name, number, masked)
 	return node
 end
 
-local function start_control_plane(site)
+local function start_control_plane(site, domain)
 	local node = add_node(site, "control", 0, "containerd.service")
 	table.insert(node.options, "--bind-ro=" .. fs.realpath(kubelets.PROGRAMS) .. ":/mnt/programs")
 	table.insert(node.options, "--bind-ro=" .. fs.realpath(isolated.cache .. "/bin/etcd-3.6") .. ":/mnt/etcd")
 	node:write("/etc/tokens.csv", TOKEN .. ",admin,1,system:masters\n")
-	node:write("/etc/Corefile", COREFILE)
+	node:write("/etc/Corefile", COREFILE:format(domain))
 	add_script(node, "api", ("#!/bin/sh\nuntil curl -sf --cacert /mnt/cluster%s %s/readyz; do sleep 0.5; done\n")
 		:format(CA, URL), "routes.service")
 	for name, command in pairs(CONTROL_PLANE) do
@@ -147,7 +145,7 @@ local function start_control_plane(site)
 	node:await "Finished api%.service"
 end
 
-local function start_kubelet(site, name, number)
+local function start_kubelet(site, name, number, domain)
 	local node = add_node(site, name, number)
 	node:write("/etc/containerd/config.toml", CONTAINERD)
 	node:write("/etc/cni/net.d/10-pods.conflist", assert(json.encode { cniVersion = "1.0.0", name = "pods", plugins = {
@@ -155,7 +153,7 @@ local function start_kubelet(site, name, number)
 	} }))
 	node:write("/etc/kubelet.json", assert(json.encode(KUBELET_CONFIG)))
 	add_script(node, "before-kubelet", BEFORE_KUBELET, "containerd.service routes.service")
-	add_service(node, "kubelet", KUBELET:format(node.address), "before-kubelet.service")
+	add_service(node, "kubelet", KUBELET:format(node.address, domain), "before-kubelet.service")
 	node:power_on()
 end
 
@@ -192,15 +190,17 @@ function kubelets.missing()
 end
 
 ---Starts the cluster on an empty site of engine.NODES.
+---@param domain string?  by default cluster.local
 ---@return KubernetesCluster
-function kubelets.start(site)
+function kubelets.start(site, domain)
+	domain = domain or "cluster.local"
 	local cluster, shared = kubelets.attach(site.world.root), site.world.root .. "/shared"
 	assert(fs.mkdir(cluster.volumes))
 	world.succeed("openssl", "genrsa", "-out", shared .. "/sa.key", "2048")
 	world.write(shared .. "/kubeconfig", kubeconfig("/mnt/cluster" .. CA, "default"))
 	world.succeed("sh", "-ec", pod_routes() .. ("ip route add %s via %s"):format(SERVICES, CONTROL))
-	start_control_plane(site)
-	for number, name in ipairs(kubelets.NODES) do start_kubelet(site, name, number) end
+	start_control_plane(site, domain)
+	for number, name in ipairs(kubelets.NODES) do start_kubelet(site, name, number, domain) end
 	await_nodes(cluster.api)
 	return cluster
 end

@@ -15,15 +15,16 @@ local RUNNING = os.getenv "TEST_CLUSTER"
 ---Like `describe`. The function declares its tests with the `it` that it is given, which passes them a namespace.
 ---@param name string
 ---@param declare fun(it: fun(name: string, body: fun(ns: table)))
-function kubernetes.describe(name, declare)
-	local missing = not RUNNING and kubelets.missing()
+---@param domain string?  the cluster domain, if it is not cluster.local
+function kubernetes.describe(name, declare, domain)
+	local missing = RUNNING and domain and "needs a cluster of its own" or not RUNNING and kubelets.missing()
 	if missing then return busted.pending(name .. ": " .. missing) end
 	busted.describe(name, function()
 		local cluster, site = RUNNING and kubelets.attach(RUNNING), nil
 		local function start()
 			if site then error("the cluster did not start in an earlier test", 0) end
 			site = nodes.site(world.new(), engine.NODES)
-			return kubelets.start(site)
+			return kubelets.start(site, domain)
 		end
 		busted.teardown(function()
 			if not site then return end
