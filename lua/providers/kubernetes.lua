@@ -10,8 +10,10 @@ local net = require "net"
 local options = require "sdk.options"
 local provider = require "providers.provider"
 local rest = require "sdk.rest"
+local task = require "task"
 
 local ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount/"
+local LISTING_DELAY, POLL_INTERVAL = 8, 0.5 -- seconds; after 10, a node with data starts without the list
 
 local function endpoint()
 	local host, port = os.getenv "KUBERNETES_SERVICE_HOST", os.getenv "KUBERNETES_SERVICE_PORT"
@@ -116,14 +118,23 @@ local function with_details(discover, domain, scale_down)
 	end
 end
 
--- A new pod runs before its EndpointSlice lists it, so the general advice to set `self` would mislead.
+-- A new pod runs before its EndpointSlice lists it. Its first start waits for that, because without the list it would
+-- not register a changed peer URL.
 ---@param discover fun(ask: Ask): Inventory?, string?, Code?
 ---@param service string
 ---@return fun(ask: Ask): Inventory?, string?, Code?
 local function awaiting_own_pod(discover, service)
+	local deadline
 	return function(ask)
-		if ask and (ask.part or ask.standby) then return discover(ask) end
-		local list, why, code = discover(setmetatable({ part = true }, { __index = ask }))
+		ask = ask or {}
+		if ask.part or ask.standby then return discover(ask) end
+		deadline = deadline or math.min(task.now() + LISTING_DELAY, ask.deadline or math.huge)
+		local part = setmetatable({ part = true }, { __index = ask })
+		local list, why, code = discover(part)
+		while list and not list.self and ask.acts and task.now() + POLL_INTERVAL < deadline do
+			task.sleep(POLL_INTERVAL)
+			list, why, code = discover(part)
+		end
 		if not list or list.self then return list, why, code end
 		return nil, ("kubernetes.endpoints: the Service %s does not list this pod yet, as is normal for a few seconds "
 			.. "after a pod starts. If that lasts, check the option `service` and the Service's selector"):format(service),

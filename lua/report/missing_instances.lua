@@ -35,9 +35,23 @@ local function names(members)
 	return advice.names(list)
 end
 
-local function describe(f, cluster, missing)
-	return ("%s is %d, but the cluster has %d voters, and the provider does not list %s"):format(
-		f.inventory.size_setting, size_of(f), #clusters.voters(cluster), names(missing))
+-- Until all instances that stay are listed, a missing one may be among them.
+local function is_full(f)
+	return #tables.filter(f.inventory.instances, function(instance) return instance.state == "live" end) >= size_of(f)
+end
+
+local function has_shrunk(f, cluster)
+	return is_full(f) or #clusters.voters(cluster) > size_of(f)
+end
+
+local function describe(f, missing)
+	return ("%s is %d, and the provider does not list %s"):format(f.inventory.size_setting, size_of(f), names(missing))
+end
+
+-- The members may have gaps in their numbering, so their count is only a lower bound.
+local function raise(f, cluster, missing)
+	return ("%s to its former value, at least %d, which brings %s data"):format(f.inventory.size_setting,
+		math.max(#clusters.voters(cluster), size_of(f) + 1), missing[2] and "them back with their" or "it back with its")
 end
 
 local function advise_start(missing)
@@ -52,7 +66,7 @@ end
 function missing_instances.are_scaled_away(f, cluster)
 	local voters, missing = clusters.voters(cluster), missing_voters(f, cluster)
 	local running = tables.filter(voters, function(member) return not clusters.silent(member, f.probes) end)
-	return missing[1] ~= nil and #voters > size_of(f) and #running + #missing >= clusters.majority(#voters)
+	return missing[1] ~= nil and has_shrunk(f, cluster) and #running + #missing >= clusters.majority(#voters)
 end
 
 ---Returns the advice for a cluster without quorum, or nil if every voter's instance is listed.
@@ -60,11 +74,10 @@ end
 ---@param cluster Cluster
 ---@return string?
 function missing_instances.advise_return(f, cluster)
-	local count, missing = #clusters.voters(cluster), missing_voters(f, cluster)
+	local missing = missing_voters(f, cluster)
 	if not missing[1] then return nil end
-	if count <= size_of(f) then return advise_start(missing) end
-	return ("%s. Set it to %d again, which brings them back with their data, and loses nothing")
-		:format(describe(f, cluster, missing), count)
+	if not has_shrunk(f, cluster) then return advise_start(missing) end
+	return ("%s. Set %s"):format(describe(f, missing), raise(f, cluster, missing))
 end
 
 ---Returns the advice for a cluster with quorum.
@@ -73,13 +86,11 @@ end
 ---@param missing Member[]  voters that `includes` accepts
 ---@return string
 function missing_instances.advise(f, cluster, missing)
-	local count, commands = #clusters.voters(cluster), {}
-	local live = tables.filter(f.inventory.instances, function(instance) return instance.state == "live" end)
-	-- Until all instances that stay are listed, a missing one may be among them.
-	if count <= size_of(f) or #live < size_of(f) then return advise_start(missing) end
+	if not is_full(f) then return advise_start(missing) end
+	local commands = {}
 	for i, member in ipairs(missing) do commands[i] = EVICT:format(plan.hex(member.id)) end
-	return ("%s. If you have scaled down on purpose, run %s. Otherwise set %s to %d again")
-		:format(describe(f, cluster, missing), table.concat(commands, " and "), f.inventory.size_setting, count)
+	return ("%s. If you have scaled down on purpose, run %s. Otherwise set %s")
+		:format(describe(f, missing), table.concat(commands, " and "), raise(f, cluster, missing))
 end
 
 return missing_instances

@@ -3,6 +3,7 @@
 local clouds = require "spec.providers.clouds"
 local json = require "core.json"
 local kubernetes = require "providers.kubernetes"
+local net = require "core.net"
 local served = require "spec.providers.served"
 local task = require "core.task"
 
@@ -112,6 +113,21 @@ served.describe("kubernetes", function(s)
 			assert.same({ case[2] }, { code, why:match "self" })
 		end)
 	end
+
+	it("waits for its own pod before a start, but only the first time", function()
+		local fake = stub(net, "interfaces", { "10.99.0.1" })
+		finally(function() fake:revert() end)
+		local unlisted, listed = { body = CLOUD.page {} }, { body = CLOUD.page(machines) }
+		local function serve(...) s.server:say({ path = CLOUD.list, answers = { ... } }, table.unpack(CLOUD.others(machines))) end
+		serve(unlisted, listed)
+		assert.equal("etcd-0", assert(CLOUD.make { endpoint = s.server.url } { acts = true }).self)
+
+		local discover = CLOUD.make { endpoint = s.server.url }
+		serve(unlisted)
+		assert.is_nil((discover { acts = true, deadline = task.now() + 0.9 }))
+		serve(unlisted, listed)
+		assert.is_nil((discover { acts = true }))
+	end)
 
 	it("says what a policy lacks", function()
 		assert.error_matches(function() kubernetes.endpoints {} end, "kubernetes.endpoints: the option `service` is required")

@@ -68,7 +68,7 @@ kubernetes.describe("scaling", function(it)
 
 		local report = ns:wait(function()
 			local _, output = ns:try "kubectl exec etcd-0 -- etcd-bootstrap diagnose"
-			return output:find "`replicas` is 1.*Set it to 3 again" and output, output
+			return output:find "`replicas` is 1.*former value, at least 3" and output, output
 		end, 60, "diagnose names replicas")
 		assert.not_matches("etcd%-bootstrap recover", report)
 		assert.not_matches("correct the host name", report)
