@@ -164,10 +164,10 @@ return {
 		name = "containers", jobs_per_core = 1,
 		about = "the image, and the guides and files for Docker and Kubernetes, on a real engine and real kubelets",
 		needs = { deps = { "containers" }, debian = {}, conda = { "kubernetes", "cluster", "helm", "minio" },
-			go = { "etcd-3.6" }, make = { "images" } }, -- which builds the roots
+			go = { "etcd-3.6", "metadata-mock" }, python = { "moto" }, make = { "images" } }, -- which builds the roots
 		sources = { "Dockerfile", "tools/image", "tools/debian", "tools/packaging/entrypoint", "examples/kubernetes", "examples/helm/",
 			"docs/guides/docker.md", "docs/guides/kubernetes.md", "lua/providers/kubernetes.lua", "lua/supervisor/",
-			"spec/integration/containers/", "spec/integration/lifecycle/nodes.lua" },
+			"spec/integration/containers/", "spec/integration/lifecycle/" },
 		specs = { "integration/containers/" },
 	},
 	{

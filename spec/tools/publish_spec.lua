@@ -19,7 +19,8 @@ describe("tools/publish", function()
 	after_each(function() here:remove() end)
 
 	local function publish(command, env)
-		local variables = { PATH = HELM .. ":" .. os.getenv "PATH", REGISTRY = "Registry.invalid", GITHUB_REPOSITORY = "Some-One/My.Fork" }
+		local variables = { PATH = HELM .. ":" .. os.getenv "PATH", REGISTRY = "Registry.invalid",
+			GITHUB_REPOSITORY = "Some-One/My.Fork" }
 		for name, value in pairs(env or {}) do variables[name] = value end
 		return assert(proc.run { timeout = 60, env = variables, here:path "tools/publish", command, here:path "out" })
 	end

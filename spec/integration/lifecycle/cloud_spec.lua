@@ -1,32 +1,15 @@
--- The user data of the cloud templates, run by cloud-init, and the entrypoint of the container image. AWS is moto.
+-- The user data of the cloud templates, run by cloud-init, and the migration guide. AWS is moto.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local cloud = require "spec.integration.cloud"
 local lifecycle = require "spec.integration.lifecycle.lifecycle"
 local manual = require "spec.integration.lifecycle.manual"
-local nodes = require "spec.integration.lifecycle.nodes"
+local on_aws = require "spec.integration.lifecycle.on_aws"
 local release = require "spec.release.release"
 local terraform = require "spec.integration.terraform"
 local world = require "spec.integration.world"
 
 local CFN_SIGNAL = manual.save("/usr/bin/cfn-signal", '#!/bin/sh\nlogger "cfn-signal $*."\n') .. "chmod +x /usr/bin/cfn-signal\n"
-
--- Runs the entrypoint as process 1, on the node's network and files. As under Docker, /run is not a mount point.
-local CONTAINER = [[
-[Service]
-Environment="ETCD_BOOTSTRAP_FLAGS=%s"
-ExecStart=unshare --mount --pid --fork sh -ec 'mount --bind / /srv; mount --rbind /dev /srv/dev; \
-	mount -t proc proc /srv/proc; exec chroot /srv entrypoint'
-Restart=on-failure
-RestartSec=5
-[Install]
-WantedBy=multi-user.target
-]]
-
-local function container(flags)
-	return manual.save("/etc/systemd/system/container.service", CONTAINER:format(flags))
-		.. "cp /mnt/source/tools/packaging/entrypoint /usr/local/bin\nsystemctl enable --now container"
-end
 
 local function check_token(node, token)
 	assert.equal(token or "etcd-cluster", node:await '"initial%-cluster%-token":"([^"]*)%-%x+"')
@@ -41,37 +24,7 @@ describe("a cluster boots and reboots from", function()
 				:gsub("sha256=%S+", "sha256=" .. world.succeed("sha256sum", deb):match "%x+")))
 		end,
 	})
-
-	lifecycle.it("the image's entrypoint", {
-		image = manual.TARBALL, events = lifecycle.REBOOT, policy = manual.block("guides/supervisor.md", "discover"), setup = container "",
-	})
 end)
-
--- Makes a mock's port reachable from the nodes, and returns its URL there.
-local function expose(c, url)
-	local address = nodes.HOST .. url:match ":%d+$"
-	c:route(address, address, url:match "//(.+)")
-	return "http://" .. address
-end
-
--- Returns a test. `create` returns the name of an Auto Scaling group, on whose instances the deployment runs.
-local function on_aws(create, deployment)
-	return function(w, c)
-		if nodes.missing() then pending(nodes.missing()) end
-		local site <close> = nodes.site(w)
-		c.moto:network(nodes.SUBNET)
-		local group, api = create(w, c), expose(c, c.url)
-		local user_data = c.moto:user_data()
-		deployment.instances, deployment.events = c.moto:members(group), deployment.events or lifecycle.REBOOT
-		function deployment.prepare(node)
-			local metadata = expose(c, c:metadata({ id = node.name, address = node.address }, { group = group }))
-			node:write("/etc/systemd/system.conf",
-				("[Manager]\nDefaultEnvironment=AWS_ENDPOINT_URL=%s AWS_EC2_METADATA_SERVICE_ENDPOINT=%s\n"):format(api, metadata))
-			if user_data then node:seed(user_data) end
-		end
-		lifecycle.run(site, deployment)
-	end
-end
 
 local function stack(path, image, token)
 	return on_aws(function(_, c)
@@ -100,10 +53,6 @@ cloud.describe("a cluster on AWS boots and reboots from", function(it)
 		return terraform.apply(w, c, { token = "Prod_1.eu-west", extra_policy = 'etcd = { data_dir = "/var/lib/etcd" },' })
 			.autoscaling_group.value
 	end, { check = function(node) check_token(node, "Prod_1.eu-west") end }))
-
-	it("the image's entrypoint with ETCD_BOOTSTRAP_FLAGS", on_aws(function(_, c)
-		return c:group("etcd", { desired = 3 })[1].group
-	end, { image = manual.TARBALL, setup = container "-cloud aws" }))
 end)
 
 -- Starts etcd as root, with the variables that sky-uk's tool writes.
