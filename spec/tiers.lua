@@ -167,7 +167,7 @@ return {
 			go = { "etcd-3.6", "metadata-mock" }, python = { "moto" }, make = { "images" } }, -- which builds the roots
 		sources = { "Dockerfile", "tools/image", "tools/debian", "tools/packaging/entrypoint", "examples/kubernetes", "examples/helm/",
 			"docs/guides/docker.md", "docs/guides/kubernetes.md", "lua/providers/kubernetes.lua", "lua/supervisor/",
-			"spec/integration/containers/", "spec/integration/lifecycle/" },
+			"spec/integration/containers/", "spec/integration/lifecycle/", "examples/compose.yaml" },
 		specs = { "integration/containers/" },
 	},
 	{
