@@ -53,6 +53,27 @@ kubernetes.describe("the chart", function(it)
 		ns:verify(writer)
 	end)
 
+	it("enables TLS in a running cluster, and keeps quorum if TLS is switched off again", function(ns)
+		local release = chart.release(ns)
+		release:apply()
+		local plain = ns:writer "etcd"
+		local writer = install_with_tls(release)
+		for _, member in ipairs(ns:await_members(writer, MEMBERS).all) do assert.matches("^https://", member.peer) end
+		ns:verify(writer)
+		plain:stop()
+		plain.tls = writer.tls
+		world.invariant(assert.same, {}, (plain:missing(writer.url)))
+
+		release:submit { tls = false }
+		ns:wait(function()
+			local log = ns:get "pods/etcd-2/log"
+			return type(log) == "string" and log:find "TLS connections to etcd%-0, etcd%-1 fail", log
+		end, 60, "etcd-2 reports that it cannot join")
+		ns:verify(writer)
+		release:apply(TLS.yaml[1])
+		ns:verify(writer)
+	end)
+
 	it("enables authentication in a running cluster with TLS, and changes the password", function(ns)
 		local release = chart.release(ns, { image = "etcd-bootstrap-3.6" })
 		release:set { backup = { enabled = true } }

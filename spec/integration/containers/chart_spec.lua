@@ -84,7 +84,9 @@ kubernetes.describe("the chart", function(it)
 		assert.not_matches("etcd%-bootstrap reload", release:exec("etcd-0", "etcd-bootstrap diagnose"))
 
 		release:set { policy = policy .. "-- kept\n" }
-		release:run(chart.guide "Install the chart".sh[1]:gsub("values.yaml", "%0 --force-conflicts"))
+		local upgrade = chart.guide "Install the chart".sh[1]
+		assert.matches("conflict", (select(2, release:try(upgrade))))
+		release:run(upgrade:gsub("values.yaml", "%0 --force-conflicts"))
 		ns:await_members(writer, MEMBERS)
 		ns:verify(writer)
 	end)
