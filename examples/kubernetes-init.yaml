@@ -98,7 +98,8 @@ spec:
               while sleep 10; do
                 curl --silent --noproxy '*' --max-time 5 --output /dev/null http://127.0.0.1:2380/version
                 [ $? = 7 ] || continue # 7 means that nothing listens
-                rm -f /config/etcd.yaml # etcd must not start while `run` replaces its data
+                # Without a WAL, etcd must not start until `run` has configured a new member.
+                ls /data/etcd/member/wal/*.wal >/dev/null 2>&1 || rm -f /config/etcd.yaml
                 etcd-bootstrap run
               done &
               wait

@@ -206,8 +206,40 @@ kubernetes.describe("on real kubelets,", function(it)
 		world.invariant(assert.is_nil, log:match(started), "etcd started as the old member on an empty disk")
 		members = verify(ns, writer, members, "etcd-1")
 
-		kill_etcd(ns:await_pod "etcd-0")
+		-- Intact data starts although `run` fails. After the second kill, etcd stays down long enough for the sidecar.
+		assert(ns:request("PATCH", "configmaps/etcd", { data = { ["policy.lua"] = "return { listne = true }" } }))
+		ns:wait(function() return ns:run "kubectl exec etcd-0 -- cat /policy/policy.lua":find "listne" end, 60, "the pod has the policy")
+		repeat kill_etcd(ns:await_pod "etcd-0") until ns:run "kubectl logs etcd-0":find "listne"
+		ns:await_pod "etcd-0"
 		verify(ns, writer, members)
+	end)
+
+	it(SUPERVISED .. " serves each name of its Service with the policy of `init kubernetes`", function(ns)
+		local pki, policy = ns.world.root .. "/pki", world.succeed(world.binary, "init", "kubernetes")
+		world.succeed(world.binary, "cert", "ca", pki)
+		world.succeed(world.binary, "cert", "client", "app", pki)
+		ns:run("kubectl create secret generic pki --from-file=" .. pki)
+		local manifest = replace(manifest_of(ns, SUPERVISED), "(policy%.lua: |\n).-\n(%-%-%-)", function(head, tail)
+			return head .. policy:gsub("[^\n]+", "    %0") .. tail
+		end)
+		manifest = replace(manifest, "\n( +)volumeMounts:", "%0\n%1  - { name: pki, mountPath: /etc/etcd/pki }")
+		ns:apply(replace(manifest, "\n( +)volumes:", "%0\n%1  - { name: pki, secret: { secretName: pki, defaultMode: 0400 } }"))
+		ns:run "kubectl expose service etcd --name other --port 2379"
+		ns:await_ready "etcd"
+
+		local health = "kubectl exec etcd-0 -- env --chdir /etc/etcd/pki curl --silent --show-error --fail --cacert ca.crt "
+			.. "--cert app.crt --key app.key https://%s:2379/health"
+		local function await_output(host, text)
+			ns:wait(function()
+				local _, output = ns:try(health:format(host))
+				return output:find(text, 1, true), output
+			end, 60, host .. " responds with " .. text)
+		end
+		local service = "etcd." .. ns.name
+		for _, host in ipairs { "etcd", service, service .. ".svc", service .. ".svc.cluster.local" } do
+			await_output(host, '"health":"true"')
+		end
+		await_output("other", "no alternative certificate subject name matches")
 	end)
 end)
 
