@@ -4,6 +4,7 @@ local http = require "core.http"
 local task = require "core.task"
 local backend = require "etcd.backend"
 local certificates = require "etcd.certificates"
+local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local gateway = require "etcd.gateway"
 local tasks = require "util.task"
@@ -43,13 +44,15 @@ function links.survey(run, f)
 end
 
 -- Followers send each other only heartbeats, so what one sends to another is what it should receive from each peer.
-local function misses_heartbeats(probe, before, after)
+-- None are expected from an unreachable member, which etcd may still list as a peer.
+local function misses_heartbeats(f, probe, before, after)
 	if not probe.peers or not before.heartbeats_received or not after.heartbeats_received then return false end
 	local peers, followers, sent = 0, 0, 0
 	for id in pairs(probe.peers) do
 		local hex = etcd.hex(id)
-		peers = peers + 1
-		if id ~= probe.leader then
+		local reachable = not clusters.silent({ id = id }, f.probes)
+		if reachable then peers = peers + 1 end
+		if reachable and id ~= probe.leader then
 			followers, sent = followers + 1, sent + (after.sent[hex] or 0) - (before.sent[hex] or 0)
 		end
 	end
@@ -100,7 +103,7 @@ function links.measure(run, f)
 	note_peers(f, after)
 	for _, probe in pairs(f.probes) do
 		local follows = probe.peers and probe.member_id ~= probe.leader
-		if follows and misses_heartbeats(probe, before[probe.client_url], after[probe.client_url]) then
+		if follows and misses_heartbeats(f, probe, before[probe.client_url], after[probe.client_url]) then
 			table.insert(deaf, probe)
 		end
 	end

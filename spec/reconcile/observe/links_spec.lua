@@ -12,15 +12,20 @@ local RECEIVED = 'etcd_network_peer_received_bytes_total{From="0"} %g'
 local HEARTBEATS = 120 -- bytes from one member to another between two samples
 
 -- Returns why the leader a may not stop. `followers` describes the connection of b and c: whether each reports it as
--- `active`, and the share of the heartbeats that arrive on it.
+-- `active`, and the share of the heartbeats that arrive on it. With `cut_off`, a fourth member is unreachable.
 local function obstacle(followers)
 	local f, ids = fragmented "a"
 	local samples, names = 1, {}
+	if followers.cut_off then
+		ids.d = "13"
+		table.insert(f.cluster.members, { id = ids.d, name = "d", started = true, peer_urls = {}, client_urls = {} })
+	end
 	for name, probe in pairs(f.probes) do names[probe.client_url] = name end
 	local function metrics(name)
 		local lines, received = { "" }, 0
 		for other, id in pairs(ids) do
 			local link = other ~= name and (name ~= "a" and other ~= "a" and followers or {})
+			if other == "d" then link = { arriving = 0 } end
 			if link then
 				table.insert(lines, ACTIVE:format(etcd.hex(ids[name]), etcd.hex(id), (link.active or {})[name] or 1))
 				table.insert(lines, SENT:format(etcd.hex(id), samples * HEARTBEATS))
@@ -40,6 +45,7 @@ local function obstacle(followers)
 		end }, { __index = task }),
 	}).measure({}, f)
 	task.sleep(0) -- lets the cancelled sampler end
+	if followers.cut_off then return (select(2, precondition.next_leader(f, ids.a))) end
 	assert.is_nil(precondition.obstacle(f, "a restart", ids.b))
 	return precondition.obstacle(f, "a restart", ids.a)
 end
@@ -48,6 +54,7 @@ describe("a leader", function()
 	for what, followers in pairs {
 		["its followers are connected"] = {}, ["one heartbeat is late"] = { arriving = 0.75 },
 		["only one follower reports the connection as down"] = { active = { b = 0 } },
+		["the heartbeats that its followers miss are those of an unreachable member"] = { cut_off = true },
 		["there are no metrics, which leaves the check to the transfer"] = { metrics = false },
 	} do
 		it("may stop if " .. what, function()
@@ -58,6 +65,7 @@ describe("a leader", function()
 	for what, followers in pairs {
 		["both followers report their connection as down"] = { active = { b = 0, c = 0 }, arriving = 0 },
 		["no heartbeats arrive on a connection that etcd takes for active"] = { arriving = 0 },
+		["its followers miss more heartbeats than an unreachable member's"] = { cut_off = true, arriving = 0 },
 	} do
 		it("must stay if " .. what, function()
 			assert.matches("cannot reach each other", obstacle(followers))
