@@ -68,7 +68,7 @@ function policy_changes:check(policy)
 		if state then table.insert(found[state], path) end
 	end
 	self.detached = found.detached[1] and ("%s was replaced outside this container, whose mount still shows the old "
-		.. "file; to apply the change, restart the container"):format(found.detached[1])
+		.. "file; if the new one differs, restart the container to apply it"):format(found.detached[1])
 	local note = self.detached or found.changed[1] and describe(found.changed, policy)
 	if self.settled == self.edits and self.once("note", note and self.edits .. note) then log.info(note) end
 	self.settled = self.edits

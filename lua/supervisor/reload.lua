@@ -94,7 +94,7 @@ function reload.watch(node)
 	if node.services.policy.last_good then await_correction(node) end
 	while true do
 		local before = node.policy_changed
-		if not node.policy_error then node.policy_changed = node.policy_changes:check(node.services.policy) end
+		node.policy_changed = node.policy_changes:check(node.services.policy)
 		if node.policy_changed ~= before then node.endpoints:publish(node) end
 		task.sleep(WATCH_INTERVAL)
 	end

@@ -114,7 +114,7 @@ function report.of(node, hold_back)
 		obstacle = why.reason and not node.person and turn
 			and (turn.refusal and plan_report.refusal(turn.refusal) or steps.obstacle(services.run)) or nil,
 		policy_error = node.policy_error, exit_classes = exit_reasons.CLASSES,
-		policy_changed = not node.policy_error and node.policy_changed or nil,
+		policy_changed = node.policy_changed,
 		crash_loop = services.etcd:is_crash_looping(),
 		stale = node.state ~= "boot" and node.state ~= "start" and node.state ~= "run",
 		exits = services.etcd.exits, last_exit = services.etcd.last_exit, state_dir_error = services.state_dir.error,

@@ -113,6 +113,7 @@ describe("a changed policy", function()
 			assert.matches(pattern, kept.status(w, "a").supervise.policy_error)
 		end
 		overwrite(path, text)
+		await_note(w, CHANGED)
 		assert.equal(0, (command(w, "reload", path)))
 		assert.is_nil(kept.status(w, "a").supervise.policy_error)
 	end)
