@@ -67,14 +67,39 @@ local function replicas(also, here)
 	return total
 end
 
--- Returns whether a pod's StatefulSet has been scaled to below its ordinal. Scaling to zero only stops the cluster.
+local function first_ordinal(set)
+	return rest.get(set, "spec.ordinals.start") or 0
+end
+
+-- Returns whether a name is PREFIX-ORDINAL, with an ordinal beyond the replicas. Scaling to zero only stops the cluster.
+local function lies_beyond(set, prefix, name)
+	local count, stem, ordinal = set.spec.replicas or 1, name:match "^(.*)%-(%d+)$"
+	return stem == prefix and count > 0 and tonumber(ordinal) >= first_ordinal(set) + count
+end
+
 local function is_surplus(pod, also, here)
-	local prefix, ordinal = (rest.get(pod, "targetRef.name") or ""):match "^(.*)%-(%d+)$"
 	for _, set in ipairs(sets_of(also, here)) do
-		local count, first = set.spec.replicas or 1, rest.get(set, "spec.ordinals.start") or 0
-		if set.metadata.name == prefix then return count > 0 and tonumber(ordinal) >= first + count end
+		if lies_beyond(set, set.metadata.name, rest.get(pod, "targetRef.name") or "") then return true end
 	end
 	return false
+end
+
+-- Returns the claims beyond the replicas that are older than the first pod's. Those of a new StatefulSet are not.
+local function former_claims(also, here)
+	local created, names = {}, {}
+	for _, claim in ipairs(also.claims or {}) do
+		if not claim.metadata.deletionTimestamp then created[claim.metadata.name] = claim.metadata.creationTimestamp end
+	end
+	for _, set in ipairs(sets_of(also, here)) do
+		for _, template in ipairs(rest.get(set, "spec.volumeClaimTemplates") or {}) do
+			local prefix = ("%s-%s"):format(template.metadata.name, set.metadata.name)
+			local first = created[("%s-%d"):format(prefix, first_ordinal(set))]
+			for _, name in ipairs(options.sorted(created)) do
+				if first and created[name] < first and lies_beyond(set, prefix, name) then table.insert(names, name) end
+			end
+		end
+	end
+	return names
 end
 
 -- Any other terminating pod returns with its volume. A surplus pod need not be terminating yet, because the
@@ -170,6 +195,8 @@ local function endpoints(given)
 			service = { path = "/api/v1/namespaces/{namespace}/services/{service}", optional = true },
 			sets = { path = "/apis/apps/v1/namespaces/{namespace}/statefulsets", items = "items", next = "metadata.continue",
 				page = "continue", query = { limit = 500 }, optional = true },
+			claims = o.scale_down and { path = "/api/v1/namespaces/{namespace}/persistentvolumeclaims", items = "items",
+				next = "metadata.continue", page = "continue", query = { limit = 500 }, optional = true } or nil,
 		},
 		machine = {
 			id = "targetRef.name", name = "targetRef.name", state = o.scale_down and state_by_ordinal or state,
@@ -180,6 +207,7 @@ local function endpoints(given)
 			end,
 		},
 		desired = replicas, doubt = doubt, gone = "unknown", lag = 5,
+		former_volumes = o.scale_down and former_claims or nil,
 	}))
 	return with_details(o.self and discover or awaiting_own_pod(discover, o.service), domain, o.scale_down)
 end

@@ -20,6 +20,14 @@ function surplus.is(list, desired)
 	return own.surplus == true and own.state == "leaving" and (desired or 0) > 0
 end
 
+---Returns whether the data directory still holds a member that its cluster has removed.
+---@param f Facts
+---@return boolean
+function surplus.is_removed(f)
+	local data = f.data_dir
+	return data.state == "member" and f.cluster ~= nil and not clusters.listed(f.cluster, data.member_id)
+end
+
 ---Returns the next step of a node that has been surplus. Only a list with a desired size shows that it no longer is.
 ---@param f Facts
 ---@return Plan  `standby` if nothing is left to do

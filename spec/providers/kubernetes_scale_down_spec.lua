@@ -33,11 +33,14 @@ local function serve(s, cluster)
 	local rules, items = CLOUD.others(cluster.pods), json.list {}
 	for _, set in ipairs(cluster.sets) do
 		items[#items + 1] = not set.deleted and { metadata = { name = set.name }, spec = { serviceName = "etcd",
-			replicas = set.replicas, podManagementPolicy = "Parallel", ordinals = set.start and { start = set.start } } } or nil
+			replicas = set.replicas, podManagementPolicy = "Parallel", ordinals = set.start and { start = set.start },
+			volumeClaimTemplates = { { metadata = { name = "data" } } } } } or nil
 	end
 	-- Another Service's set may have any name.
 	table.insert(items, { metadata = { name = "etc" }, spec = { serviceName = "web", replicas = 1 } })
 	rules[2].answers = { cluster.denied and { status = 403 } or { body = json.encode { items = items } } }
+	table.insert(rules, { path = "/api/v1/namespaces/db/persistentvolumeclaims",
+		answers = { cluster.claims and { body = json.encode { items = cluster.claims } } or { status = 403 } } })
 	s.server:say({ path = CLOUD.list, answers = { { body = CLOUD.page(cluster.pods) } } }, table.unpack(rules))
 end
 
@@ -91,6 +94,25 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 		serve(s, { sets = { set }, pods = pods })
 		assert.equal("etcd-0 live, etcd-1 unknown, etcd-2 leaving", served.states(discover(s, { self = "etcd-0", scale_down = true })))
 	end)
+
+	local OLD, NEW = "2027-01-01T10:00:00Z", "2027-01-01T10:00:01Z"
+	for what, case in pairs {
+		["waits if the first pod's claim was replaced"] = { "wait", NEW, { name = "data-etcd-1", creationTimestamp = OLD } },
+		["goes on with `rebootstrap`"] = { "claim", NEW, { name = "data-etcd-1", creationTimestamp = OLD }, true },
+		["goes on in a new StatefulSet"] = { "claim", OLD, { name = "data-etcd-1", creationTimestamp = OLD } },
+		["goes on once it is deleted"] = { "claim", NEW, { name = "data-etcd-1", creationTimestamp = OLD, deletionTimestamp = NEW } },
+		["goes on if it is another set's"] = { "claim", NEW, { name = "data-etcd-other-1", creationTimestamp = OLD } },
+	} do
+		it("before a bootstrap beside a claim beyond the replicas, " .. what, function()
+			serve(s, { sets = { { name = "etcd", replicas = 1 } }, pods = { pods[1] },
+				claims = { { metadata = { name = "data-etcd-0", creationTimestamp = case[2] } }, { metadata = case[3] } } })
+			local list = discover(s, { self = "etcd-0", scale_down = true })
+			local plan = steady.decide(testing.facts { me = "a", machines = { a = "live" }, rebootstrap = case[4],
+				list = { former_volumes = list.former_volumes, size_setting = list.size_setting } })
+			assert.equal(case[1], plan.action)
+			assert.equal(case[1] == "wait", plan.reason:find "data%-etcd%-1; raise the StatefulSet's `replicas`" ~= nil)
+		end)
+	end
 
 	it("changes nothing unless it is set", function()
 		serve(s, { sets = { set }, pods = pods })

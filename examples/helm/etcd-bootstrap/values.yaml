@@ -156,7 +156,7 @@ serviceAccount:
   # The default is the release's full name.
   name: ""
   annotations: {}
-# Lets the service account read the namespace's Services, EndpointSlices and StatefulSets.
+# Lets the service account read the namespace's Services, EndpointSlices, StatefulSets and volume claims.
 rbac:
   create: true
 

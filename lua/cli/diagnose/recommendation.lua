@@ -250,7 +250,7 @@ end
 -- Returns whether every node is known to have no data, and waits for an operator to restore a backup.
 local function awaits_restore(f)
 	return f.data_dir.state == "empty" and f.inventory and (f.backups or {}).newest and not (f.restore or f.rebootstrap)
-		and not f.clusters[1] and not tables.any(f.probes, function(probe)
+		and not f.clusters[1] and not (f.inventory.former_volumes or {})[1] and not tables.any(f.probes, function(probe)
 			return probe.peer_url ~= f.me.peer_urls[1] and survivors.may_have_data(f, probe)
 		end)
 end

@@ -224,6 +224,7 @@ function roster.of(o, chosen, all, seen, doubt)
 	return {
 		self = mine or seen.self, instances = list.instances, desired = desired, complete = not doubt, why = doubt,
 		gone = "unknown", forgotten = deleted, lag = o.lag or 15, source = o.what,
+		former_volumes = o.former_volumes and o.former_volumes(seen.also, seen.here),
 	}
 end
 

@@ -249,6 +249,16 @@ local function wait_for_instances(f)
 		.. "%s"):format(state, advice), { advice = advice })
 end
 
+-- The members that a scale-down has left behind could still form the old cluster.
+local function wait_for_volumes(f)
+	local volumes = f.inventory.former_volumes
+	if not volumes or not volumes[1] or f.rebootstrap then return nil end
+	local advice = ("raise %s until their instances run again. If their data is not needed, delete those volumes instead")
+		:format(f.inventory.size_setting or "the desired size")
+	return plan.wait(("not bootstrapping, because volumes of instances that were scaled away may hold a cluster's data: "
+		.. "%s; %s"):format(table.concat(volumes, ", "), advice), { advice = advice, warn = true })
+end
+
 -- Returns a `wait` plan unless the inventory is complete, has the desired size and has settled.
 local function wait_for_inventory(f)
 	local inventory = f.inventory
@@ -261,7 +271,7 @@ local function wait_for_inventory(f)
 	if not f.desired then
 		return plan.wait "cannot bootstrap: the desired cluster size is unknown; set the policy key size"
 	end
-	local wait = wait_for_instances(f)
+	local wait = wait_for_instances(f) or wait_for_volumes(f)
 	if wait then return wait end
 	if #f.founding.list ~= f.desired then
 		return plan.wait(("waiting to bootstrap: found %s, but the desired size is %d; the provider must list exactly "

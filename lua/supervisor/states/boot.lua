@@ -105,7 +105,8 @@ local function outcome(node, turn)
 	if removed then node.services.fallback:forget() end
 	if obsolete then return "obsolete", obsolete end
 	local stale = stale_hidden_data(node, turn.facts)
-	if node.leave_requested and (stale or turn.action == "aside") then
+	local surplus = (facts.myself(turn.facts.inventory) or {}).surplus -- it retires as usual, with its data moved aside
+	if node.leave_requested and not surplus and (stale or turn.action == "aside") then
 		return "retired", "an operator requested that with `etcd-bootstrap leave`"
 	end
 	local retired = (stale or node.removed) and retirement_reason(node, turn.facts)

@@ -54,7 +54,7 @@ kubernetes.describe("scaling", function(it)
 		assert_no_hook_failed(ns)
 	end)
 
-	it("removes no member while the pods may not list StatefulSets, and names `replicas` as the cure", function(ns)
+	it("removes no member while the pods may not list StatefulSets, names `replicas` as the cure, and starts no second cluster", function(ns)
 		local release = chart.release(ns)
 		release:apply { replicaCount = 3 }
 		local writer = ns:writer "etcd"
@@ -72,9 +72,31 @@ kubernetes.describe("scaling", function(it)
 		end, 60, "diagnose names replicas")
 		assert.not_matches("etcd%-bootstrap recover", report)
 		assert.not_matches("correct the host name", report)
+
+		ns:lose_volumes "etcd-0"
+		ns:wait(function()
+			local _, output = ns:try "kubectl exec etcd-0 -- etcd-bootstrap diagnose"
+			return output:find "data%-etcd%-1, data%-etcd%-2; raise", output
+		end, 60, "the empty pod does not bootstrap")
 		ns:run "kubectl scale statefulset etcd --replicas 3"
-		assert.equal(members.ids, await_size(ns, writer, 3).ids)
+		local after = await_size(ns, writer, 3)
+		assert.same({ members.by["etcd-1"].id, members.by["etcd-2"].id }, { after.by["etcd-1"].id, after.by["etcd-2"].id })
 		ns:verify(writer)
+	end)
+
+	it("removes a paused pod's member, and grows over the old claims after a restore", function(ns)
+		local release = chart.release(ns)
+		release:apply { backup = { enabled = true }, terminationGracePeriodSeconds = 180 }
+		local writer = ns:writer "etcd"
+		release:exec("etcd-2", "etcd-bootstrap pause")
+		release:submit { replicaCount = 1 }
+		await_size(ns, writer, 1)
+		ns:verify(writer)
+		writer:stop()
+		release:exec("etcd-0", "etcd-bootstrap restore $(kubectl exec etcd-0 -- etcd-bootstrap backup) --cluster --yes")
+		release:submit { replicaCount = 2 }
+		await_size(ns, writer, 2)
+		world.invariant(assert.same, {}, (writer:missing(writer.url)))
 	end)
 
 	it("leaves the plain manifest's members to the printed commands, until it has the guide's settings", function(ns)

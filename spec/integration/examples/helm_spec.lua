@@ -155,7 +155,7 @@ describe("the chart", function()
 	it("gives a surplus pod the time to retire that etcd does not need to stop", function()
 		local objects = helm.render { terminationGracePeriodSeconds = 600 }
 		assert.same({ true, true }, { policy(objects).discover.scale_down, policy(objects).keep.resize })
-		assert.same({ "etcd-bootstrap", "leave", "--if-surplus", "--timeout", "480s" },
+		assert.same({ "etcd-bootstrap", "leave", "--if-surplus", "--override", "paused", "--timeout", "480s" },
 			pod(objects).containers[1].lifecycle.preStop.exec.command)
 	end)
 

@@ -31,6 +31,7 @@ describe("leave --if-surplus", function()
 			resizing.list(w, 1, stays, leader .. " " .. other, true)
 			assert_succeeded(terminate(w, leader .. " " .. other))
 			for _, name in ipairs { leader, other } do assert.matches("removed outgoing local member", w.machines[name].run:log()) end
+			assert.same({ false, false }, { w:has_log(leader), w:has_log(other) })
 			w:converge(stays)
 			return stays
 		end)
@@ -38,9 +39,11 @@ describe("leave --if-surplus", function()
 
 	world.it("removes the member itself if the desired size is out of reach, so that quorum holds", function(w)
 		resizing.bootstrap(w, "a b c d")
+		w:lead("d", "a b c d")
 		w:stop "a"
 		resizing.list(w, 3, "a b c", "d", true)
-		assert_succeeded(terminate(w, "d", "16"))
+		assert_succeeded(terminate(w, "d", "30"))
+		assert.is_false(w:has_log "d")
 		w:must_put("b", "key", "value")
 		resizing.start(w, "a")
 		w:converge "a b c"

@@ -113,7 +113,7 @@ spec:
           lifecycle:
             preStop: # ends at once, unless replicaCount has made this pod surplus
               exec:
-                command: [etcd-bootstrap, leave, --if-surplus, --timeout, {{ sub .Values.terminationGracePeriodSeconds 120 }}s]
+                command: [etcd-bootstrap, leave, --if-surplus, --override, paused, --timeout, {{ sub .Values.terminationGracePeriodSeconds 120 }}s]
           {{- if .Values.auth.enabled }}
           startupProbe:
             exec:
