@@ -49,7 +49,7 @@ local COREFILE = [[
 local CONTAINERD = [[
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = "docker.io/library/pause:latest"
+sandbox_image = "pause:latest"
 disable_cgroup = true
 disable_apparmor = true
 restrict_oom_score_adj = true

@@ -121,6 +121,7 @@ kubernetes.describe("scaling", function(it)
 		local keys, hook = section:match "```lua\n(.-)```", section:match "```yaml\n(.-)```"
 		manifest = manifest:gsub("\n    \tkeep [^\n]*", ""):gsub("\n    \tdiscover [^\n]*", (("\n" .. keys):gsub("\n", "\n    \t")))
 			:gsub("\n          readinessProbe:", ("\n" .. hook):gsub("\n", "\n          ") .. "readinessProbe:")
+			:gsub('resources: %["services"%]\n    verbs: %["get"', 'resources: ["services", "persistentvolumeclaims"]\n    verbs: ["get", "list"')
 			:gsub("terminationGracePeriodSeconds: %d+", "terminationGracePeriodSeconds: " .. section:match "Seconds` to (%d+)")
 		ns:apply(manifest)
 		ns:await_ready "etcd"
