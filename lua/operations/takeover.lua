@@ -155,8 +155,8 @@ end
 ---@return string?, Code?
 function takeover.begin(policy, command)
 	local supervised = takeover.offered(policy.state_dir)
-	local self = setmetatable({ dir = policy.state_dir, stop_timeout = policy.keep.stop_timeout, command = command,
-		supervised = supervised }, Takeover)
+	local self = setmetatable({ dir = policy.state_dir, command = command, supervised = supervised,
+		stop_timeout = supervised and policy.keep.stop_timeout or nil }, Takeover)
 	local _ <close> = setmetatable({}, { __close = function()
 		if not self.state then self:close() end
 	end })
