@@ -57,6 +57,11 @@ function cluster_report.restore(job, furthest)
 			lost = (" (%d revisions so far)"):format(math.max(0, furthest.revision - revision))
 		end
 	end
+	local volumes = (job.facts.inventory or {}).former_volumes or {}
+	if volumes[1] and not found.cluster then
+		old = ("%s These volumes of instances that were scaled away may hold newer data, and were not compared: %s.")
+			:format(old, table.concat(volumes, ", "))
+	end
 	io.stdout:write(("Restoring %s.\nEvery write after that point is lost%s. Users, passwords and leases return to it too."
 		.. "\n%s\n%s\n"):format(terminal.escape(describe(choice, revision)), lost, client_warning.RESTORE,
 		terminal.escape(old)))

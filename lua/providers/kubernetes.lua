@@ -67,14 +67,10 @@ local function replicas(also, here)
 	return total
 end
 
-local function first_ordinal(set)
-	return rest.get(set, "spec.ordinals.start") or 0
-end
-
--- Returns whether a name is PREFIX-ORDINAL, with an ordinal beyond the replicas. Scaling to zero only stops the cluster.
+-- Returns whether a name is PREFIX-ORDINAL, with an ordinal beyond the replicas. Zero replicas only stop the cluster.
 local function lies_beyond(set, prefix, name)
 	local count, stem, ordinal = set.spec.replicas or 1, name:match "^(.*)%-(%d+)$"
-	return stem == prefix and count > 0 and tonumber(ordinal) >= first_ordinal(set) + count
+	return stem == prefix and count > 0 and tonumber(ordinal) >= (rest.get(set, "spec.ordinals.start") or 0) + count
 end
 
 local function is_surplus(pod, also, here)
@@ -84,18 +80,15 @@ local function is_surplus(pod, also, here)
 	return false
 end
 
--- Returns the claims beyond the replicas that are older than the first pod's. Those of a new StatefulSet are not.
+-- Returns the claims beyond the replicas. A pending claim has never had a volume.
 local function former_claims(also, here)
-	local created, names = {}, {}
-	for _, claim in ipairs(also.claims or {}) do
-		if not claim.metadata.deletionTimestamp then created[claim.metadata.name] = claim.metadata.creationTimestamp end
-	end
+	local names = {}
 	for _, set in ipairs(sets_of(also, here)) do
 		for _, template in ipairs(rest.get(set, "spec.volumeClaimTemplates") or {}) do
 			local prefix = ("%s-%s"):format(template.metadata.name, set.metadata.name)
-			local first = created[("%s-%d"):format(prefix, first_ordinal(set))]
-			for _, name in ipairs(options.sorted(created)) do
-				if first and created[name] < first and lies_beyond(set, prefix, name) then table.insert(names, name) end
+			for _, claim in ipairs(also.claims or {}) do
+				local has_volume = rest.get(claim, "status.phase") ~= "Pending" and not claim.metadata.deletionTimestamp
+				if has_volume and lies_beyond(set, prefix, claim.metadata.name) then table.insert(names, claim.metadata.name) end
 			end
 		end
 	end

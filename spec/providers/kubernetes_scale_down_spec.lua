@@ -95,17 +95,16 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 		assert.equal("etcd-0 live, etcd-1 unknown, etcd-2 leaving", served.states(discover(s, { self = "etcd-0", scale_down = true })))
 	end)
 
-	local OLD, NEW = "2027-01-01T10:00:00Z", "2027-01-01T10:00:01Z"
 	for what, case in pairs {
-		["waits if the first pod's claim was replaced"] = { "wait", NEW, { name = "data-etcd-1", creationTimestamp = OLD } },
-		["goes on with `rebootstrap`"] = { "claim", NEW, { name = "data-etcd-1", creationTimestamp = OLD }, true },
-		["goes on in a new StatefulSet"] = { "claim", OLD, { name = "data-etcd-1", creationTimestamp = OLD } },
-		["goes on once it is deleted"] = { "claim", NEW, { name = "data-etcd-1", creationTimestamp = OLD, deletionTimestamp = NEW } },
-		["goes on if it is another set's"] = { "claim", NEW, { name = "data-etcd-other-1", creationTimestamp = OLD } },
+		["waits"] = { "wait", { name = "data-etcd-1" }, "Bound" },
+		["goes on with `rebootstrap`"] = { "claim", { name = "data-etcd-1" }, "Bound", true },
+		["goes on if it has no volume"] = { "claim", { name = "data-etcd-1" }, "Pending" },
+		["goes on once it is deleted"] = { "claim", { name = "data-etcd-1", deletionTimestamp = "2027-01-01T10:00:00Z" }, "Bound" },
+		["goes on if it is another set's"] = { "claim", { name = "data-etcd-other-1" }, "Bound" },
 	} do
 		it("before a bootstrap beside a claim beyond the replicas, " .. what, function()
-			serve(s, { sets = { { name = "etcd", replicas = 1 } }, pods = { pods[1] },
-				claims = { { metadata = { name = "data-etcd-0", creationTimestamp = case[2] } }, { metadata = case[3] } } })
+			serve(s, { sets = { { name = "etcd", replicas = 1 } }, pods = { pods[1] }, claims = {
+				{ metadata = { name = "data-etcd-0" }, status = { phase = "Bound" } }, { metadata = case[2], status = { phase = case[3] } } } })
 			local list = discover(s, { self = "etcd-0", scale_down = true })
 			local plan = steady.decide(testing.facts { me = "a", machines = { a = "live" }, rebootstrap = case[4],
 				list = { former_volumes = list.former_volumes, size_setting = list.size_setting } })

@@ -93,7 +93,13 @@ kubernetes.describe("scaling", function(it)
 		await_size(ns, writer, 1)
 		ns:verify(writer)
 		writer:stop()
-		release:exec("etcd-0", "etcd-bootstrap restore $(kubectl exec etcd-0 -- etcd-bootstrap backup) --cluster --yes")
+		release:exec("etcd-0", "etcd-bootstrap backup")
+		local old = ns:lose_volumes "etcd-0"
+		ns:wait(function()
+			local pod, log = ns:get "pods/etcd-0", ns:get "pods/etcd-0/log"
+			return pod and pod.metadata.uid ~= old.metadata.uid and type(log) == "string" and log:find "not bootstrapping"
+		end, 60, "the empty pod waits")
+		assert.matches("not compared: data%-etcd%-1, data%-etcd%-2", release:exec("etcd-0", "etcd-bootstrap restore latest --cluster --yes"))
 		release:submit { replicaCount = 2 }
 		await_size(ns, writer, 2)
 		world.invariant(assert.same, {}, (writer:missing(writer.url)))
