@@ -1,0 +1,91 @@
+-- `leave --if-surplus`, a pod's preStop hook: keeps a surplus instance running until its member has been removed.
+-- reconcile/surplus.lua decides the steps.
+-- SPDX-License-Identifier: MIT
+local discovery = require "reconcile.observe.discovery"
+local exit = require "reconcile.exit"
+local log = require "core.log"
+local plans = require "sdk.plan"
+local reconcile = require "reconcile.reconcile"
+local runs = require "reconcile.runs"
+local surplus = require "reconcile.surplus"
+local tables = require "util.tables"
+local takeover = require "operations.takeover"
+local task = require "util.task"
+
+local surplus_hook = {}
+
+local LAST_ATTEMPT = 30 -- seconds before the timeout at which the hook stops waiting for the supervisor
+local EXIT_TIMEOUT, POLL_INTERVAL = 20, 0.1 -- seconds
+local NO_RESPONSE = tables.set "timeout refused unreachable dns throttled http"
+
+-- Returns the list, without the delay of probing etcd. A provider that does not respond has not said that this node
+-- stays, so it is tried again.
+local function read_list(run)
+	return task.retry({ deadline = run.deadline, cap = 2, when = function(code) return NO_RESPONSE[code] end }, function()
+		local _ <close> = setmetatable({}, { __close = function() discovery.stop(run) end })
+		return task.within(discovery.PATIENCE, function() return discovery.ask(run):join() end)
+	end)
+end
+
+-- Returns the exit status, or nil if this command must remove the member itself.
+local function await_retirement(policy, options, decide)
+	local run <close> = runs.command(policy, options)
+	local list, why, code = read_list(run)
+	if not list and NO_RESPONSE[code] then return exit.failed("the member is kept, because discovery failed: " .. why) end
+	if not list or not surplus.is(list, policy.size or list.desired) then
+		log.info(list and surplus.STAYS or "the member is kept, because discovery failed: " .. why)
+		return exit.OK
+	end
+	run.deadline = run.deadline - math.min(LAST_ATTEMPT, run.timeout / 2)
+	local done = false
+	function run.propose(f)
+		local plan = decide(f)
+		done = plan.action == "standby"
+		if done or plan.action == "wait" then return plan end
+		if f.resize and f.me.running and takeover.offered(policy.state_dir) then
+			return plans.wait "waiting for the supervisor to retire the local member"
+		end
+		return plans.of("standby", "no supervisor can retire the local member, so this command removes it")
+	end
+	reconcile.settle(run)
+	return done and exit.OK or nil
+end
+
+-- A supervisor moves a removed member's data aside, and then exits. Left in place, that data would keep the node from
+-- joining a cluster that has been restored since.
+local function await_supervisor(policy, deadline)
+	deadline = math.min(deadline, task.now() + EXIT_TIMEOUT)
+	while takeover.offered(policy.state_dir) and task.now() < deadline do task.sleep(POLL_INTERVAL) end
+end
+
+-- A surplus leader cannot stay, so it does not wait for a better successor. The supervisor then retires by itself.
+local function remove_member(policy, options, decide)
+	local node <close>, lock_error = takeover.begin(policy, "leave")
+	if not node then return exit.failed(lock_error) end
+	local run <close> = runs.command(policy, options, { state = node.state })
+	run.propose = decide
+	local turn, why, code = reconcile.settle(run)
+	if not turn then return exit.failed(why, code) end
+	return turn.final and turn.plan.action == "standby" and exit.OK or exit.give_up(run, turn)
+end
+
+---The instance stops after this in any case. A member that it leaves behind would count against quorum.
+---@param policy Policy
+---@param options cli.Options
+---@return integer status
+function surplus_hook.run(policy, options)
+	local deadline, removed = task.now() + (options.timeout or policy.timeout), false
+	local function decide(f)
+		removed = surplus.is_removed(f)
+		return surplus.decide(f)
+	end
+	local status = await_retirement(policy, options, decide)
+	if not status then
+		options.timeout = math.max(0, deadline - task.now())
+		status = remove_member(policy, options, decide)
+	end
+	if removed then await_supervisor(policy, deadline) end
+	return status
+end
+
+return surplus_hook
