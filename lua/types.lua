@@ -42,6 +42,7 @@
 ---@field source string
 ---@field size_setting string?  what sets the number of instances, if raising it brings removed ones back with their data
 ---@field former_volumes string[]?  volumes of instances that were scaled away, which may hold a cluster's data
+---@field scaled_away Id[]?    members of ask.missing whose instances a scale-down has removed
 ---@field read number          clock when this list was read; set by facts.lua
 ---@field same_since number    clock of the first of the unbroken run of equal reads; settled when read - same_since >= lag
 ---@field resolved table<string, string[]>?  addresses of the host names in peer URLs; one that could not be resolved is left out
@@ -744,6 +745,7 @@ function Permit:take(action) end
 ---@field expected (fun(also: table, here: table): string[])?  names of machines that must be listed
 ---@field doubt (fun(also: table, here: table): string?)?  why the list is not complete, if it is not
 ---@field former_volumes (fun(also: table, here: table): string[])?  for that field of the inventory
+---@field scaled_away (fun(also: table, here: table, missing: Member[]): Id[])?  likewise
 ---@field desired integer|function|nil
 ---@field gone "dead"|"unknown"|nil  what it means that the API lists a machine no more
 ---@field lag number?          seconds that the API may trail the truth, default 15

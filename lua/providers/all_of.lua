@@ -46,6 +46,15 @@ local function total(list, size_of)
 	return sum
 end
 
+-- Returns the parts' lists of one key as one list, or nil if no part has that key.
+local function joined(parts, key)
+	local all
+	for _, part in ipairs(parts) do
+		if part[key] then all = table.move(part[key], 1, #part[key], #(all or {}) + 1, all or {}) end
+	end
+	return all
+end
+
 -- The machines of all, each once.  Of two groups of one cloud both may tell of a member's machine, or of this one: the
 -- group that it is not in calls it leaving, and the other knows better.
 local function machines(parts)
@@ -74,10 +83,12 @@ local function union(parts, ask)
 		all.complete, all.why = all.complete and part.complete, all.why or part.why
 		all.gone = part.gone == "dead" and all.gone or "unknown"
 		all.lag = math.max(all.lag, part.lag)
+		all.size_setting = all.size_setting or part.size_setting
 		table.insert(sources, part.self and 1 or #sources + 1, part.source)
 	end
 	all.self = all.self or ask.standby and inventory.own(nil, { standby = true }) or nil
 	all.forgotten = forgotten(parts, ask.missing)
+	all.former_volumes, all.scaled_away = joined(parts, "former_volumes"), joined(parts, "scaled_away")
 	all.source = table.concat(sources, ", ")
 	return inventory.make(all)
 end
@@ -92,6 +103,7 @@ local function discover(providers, ask)
 		return inventory.make { -- a function of the policy's may have returned anything
 			self = part.self or false, instances = part.instances, desired = part.desired, complete = part.complete,
 			gone = part.gone, lag = part.lag, source = part.source, forgotten = part.forgotten, why = part.why,
+			size_setting = part.size_setting, former_volumes = part.former_volumes, scaled_away = part.scaled_away,
 		}
 	end)
 	if not parts then return nil, why, code end

@@ -3,7 +3,8 @@
 --	kubernetes.endpoints { service = "etcd" }                        in this pod's namespace
 --	kubernetes.endpoints { service = "etcd", scale_down = true }     only a pod beyond `replicas` is `leaving`
 --
--- A missing pod never causes an eviction: its replacement has the same name and may have the same volume.
+-- A missing pod is no reason for an eviction, because its replacement has the same name and may have the same volume.
+-- With `scale_down`, a pod beyond `replicas` has no replacement.
 -- SPDX-License-Identifier: MIT
 local fs = require "fs"
 local net = require "net"
@@ -73,11 +74,27 @@ local function lies_beyond(set, prefix, name)
 	return stem == prefix and count > 0 and tonumber(ordinal) >= (rest.get(set, "spec.ordinals.start") or 0) + count
 end
 
-local function is_surplus(pod, also, here)
+local function is_surplus(pod_name, also, here)
 	for _, set in ipairs(sets_of(also, here)) do
-		if lies_beyond(set, set.metadata.name, rest.get(pod, "targetRef.name") or "") then return true end
+		if lies_beyond(set, set.metadata.name, pod_name) then return true end
 	end
 	return false
+end
+
+local function host_name(pod_name, here)
+	return ("%s.%s.%s.svc.%s"):format(pod_name, here.service, here.namespace, here.domain)
+end
+
+-- Returns the IDs of the surplus pods' members. Only a host name shows whose a member is, since a policy can choose any
+-- member name, and pods reuse IP addresses.
+local function surplus_members(also, here, missing)
+	local ids = {}
+	for _, member in ipairs(missing) do
+		local host = (net.url(member.peer_urls[1] or "") or {}).host or ""
+		local pod_name = host:match "^[^.]*"
+		if host == host_name(pod_name, here) and is_surplus(pod_name, also, here) then table.insert(ids, member.id) end
+	end
+	return ids
 end
 
 -- Returns the claims beyond the replicas. A pending claim has never had a volume.
@@ -98,7 +115,7 @@ end
 -- Any other terminating pod returns with its volume. A surplus pod need not be terminating yet, because the
 -- EndpointSlice can trail the pod's preStop hook.
 local function state_by_ordinal(pod, also, here)
-	if is_surplus(pod, also, here) then return "leaving" end
+	if is_surplus(rest.get(pod, "targetRef.name") or "", also, here) then return "leaving" end
 	return state(pod) == "live" and "live" or "unknown"
 end
 
@@ -180,7 +197,7 @@ local function endpoints(given)
 				return nil, ("kubernetes.endpoints: this pod's namespace is unknown: %s; "
 					.. "set the provider option `namespace`"):format(why), code
 			end
-			return { service = o.service, namespace = namespace:match "^%s*(.-)%s*$" }
+			return { service = o.service, namespace = namespace:match "^%s*(.-)%s*$", domain = domain }
 		end,
 		path = "/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices", items = pods, next = "metadata.continue",
 		page = "continue", query = { labelSelector = "kubernetes.io/service-name={service}", limit = 500 },
@@ -195,12 +212,11 @@ local function endpoints(given)
 			id = "targetRef.name", name = "targetRef.name", state = o.scale_down and state_by_ordinal or state,
 			zone = "zone", private_v4 = address "IPv4", private_v6 = address "IPv6",
 			hostname = function(pod, _, here)
-				if type(pod.hostname) ~= "string" then return nil end
-				return ("%s.%s.%s.svc.%s"):format(pod.hostname, here.service, here.namespace, domain)
+				return type(pod.hostname) == "string" and host_name(pod.hostname, here) or nil
 			end,
 		},
 		desired = replicas, doubt = doubt, gone = "unknown", lag = 5,
-		former_volumes = o.scale_down and former_claims or nil,
+		former_volumes = o.scale_down and former_claims or nil, scaled_away = o.scale_down and surplus_members or nil,
 	}))
 	return with_details(o.self and discover or awaiting_own_pod(discover, o.service), domain, o.scale_down)
 end

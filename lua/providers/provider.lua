@@ -45,7 +45,7 @@ local OPTIONS = {
 	here = options.func, also = options.table, belongs = options.func, expected = options.func, doubt = options.func,
 	desired = size, gone = options.one_of("dead", "unknown"), lag = options.seconds_or_none, timeout = options.seconds,
 	pause = options.seconds_or_none, ca = options.text, tls = options.table, busy = options.table,
-	search = options.table, details = options.func, former_volumes = options.func,
+	search = options.table, details = options.func, former_volumes = options.func, scaled_away = options.func,
 }
 for key, kind in pairs(ASKING) do OPTIONS[key] = kind end
 OPTIONS.path = { options.text, needed = true }

@@ -103,7 +103,7 @@ local INVENTORY = {
 	self = self, instances = { check.table, needed = true }, desired = inventory.desired, forgotten = lines, why = line,
 	complete = { check.boolean, default = false }, gone = { check.one_of("dead", "unknown"), default = "unknown" },
 	lag = { check.seconds_or_none, default = 0 }, source = { line, default = "inventory" }, size_setting = line,
-	former_volumes = lines,
+	former_volumes = lines, scaled_away = lines,
 }
 local INSTANCE = {
 	id = line, name = line, address = ip_address, addresses = check.table, tags = tags, why = line,

@@ -6,6 +6,7 @@ local families = require "spec.oracle.worlds"
 local gate = require "core.gate"
 local liveness = require "facts.liveness"
 local oracle = require "spec.oracle.search"
+local tables = require "util.tables"
 local truth = require "spec.oracle.truth"
 
 local function policy_verdict(f, member)
@@ -16,8 +17,10 @@ local function policy_verdict(f, member)
 	return how and "dead" or "alive"
 end
 
--- Returns nil if the rule decides on other grounds: it needs no proof for this node's own member or an idle learner.
+-- Returns nil if the rule decides on other grounds: it needs no proof for this node's own member, an idle learner or a
+-- member that was scaled away.
 local function gate_verdict(f, member)
+	if tables.contains(f.inventory and f.inventory.scaled_away, member.id) then return nil end
 	local permit, message = gate.check(f, { action = "remove", member = member.id }, {})
 	if permit then return not member.learner and not clusters.is_mine(member, f.me, f.data_dir.claim) and "dead" or nil end
 	if message:find "under another name" then return "unmatched" end

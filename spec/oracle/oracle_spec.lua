@@ -52,6 +52,12 @@ describe("oracle", function()
 		assert.truthy(tally.by.remove > 10, "removals: " .. (tally.by.remove or 0))
 	end)
 
+	it("lets a stopped member be removed that was scaled away", function()
+		local tally = oracle.run { "shrunk" }
+		assert.is_nil(tally.loss)
+		assert.truthy((tally.by.remove or 0) > 10, "removals: " .. (tally.by.remove or 0))
+	end)
+
 	it("lets a machine that was added start, and nothing else, by what had quorum before", function()
 		local tally = oracle.run { "added" }
 		assert.is_nil(tally.loss)

@@ -1,4 +1,4 @@
--- resize.lua - the oracle's scenarios for keep.resize, and what that setting promises on top of data safety.
+-- resize.lua - the oracle's scenarios for keep.resize and scale-downs, and what they promise on top of data safety.
 -- SPDX-License-Identifier: MIT
 local truth = require "spec.oracle.truth"
 
@@ -52,6 +52,39 @@ function resize.worlds(visit)
 					with_lists(visit, build("F", n, up, leaving, variant))
 				end
 			end
+		end
+	end
+end
+
+-- Instance lists: the truth; three kinds of unreliable list that wrongly report every member as scaled away.
+local SHRUNK_LISTS <const> = {
+	{}, { wrong = true, settled = false }, { wrong = true, age = 60 }, { wrong = true, complete = false },
+}
+
+---Visits clusters that were scaled down to every size, with every set of stopped voters, as seen by the first member.
+---@param visit fun(world: table)
+function resize.shrunk_worlds(visit)
+	local function visit_lists(n, size, stopped)
+		local world, names = truth.new_world("A", "shrunk"), ("ABCDE"):sub(1, n)
+		local c, states, beyond, all = truth.cluster(world, names, { used = true, w = true }), {}, {}, {}
+		for i, name in ipairs(truth.split(names)) do
+			local runs = stopped >> (i - 1) & 1 == 0
+			truth.machine(world, name, { state = i > size and "leaving" or "live", surplus = i > size,
+				proc = runs and "running" or "stopped", disk = truth.data(c, name, { w = true }) })
+			states[name] = i <= size and "live" or (runs or i % 2 == 0) and "leaving" or nil
+			all[i] = tostring(c.members[i].id)
+			beyond[#beyond + 1] = i > size and all[i] or nil
+		end
+		world.asks_me, world.again = true, true
+		for _, kind in ipairs(SHRUNK_LISTS) do
+			world.list = { states = states, desired = size, gone = "unknown", scaled_away = kind.wrong and all or beyond,
+				settled = kind.settled, age = kind.age, complete = kind.complete }
+			visit(world)
+		end
+	end
+	for n = 2, 5 do
+		for size = 1, n do
+			for stopped = 0, (1 << n) - 1, 2 do visit_lists(n, size, stopped) end
 		end
 	end
 end

@@ -197,7 +197,8 @@ function act.remove(world, me, allowed)
 		local intact = owner.disk.cluster == c.id and owner.disk.member == member.id
 		local mine = owner == me and (not intact or member.learner)
 		local unused = member.learner and not member.started and not intact
-		if alive(owner) and not mine and not unused then
+		local dropped = owner.surplus and owner.proc ~= "running"
+		if alive(owner) and not mine and not unused and not dropped then
 			return ("member %x was removed, and its machine %s lives"):format(member.id, member.owner)
 		end
 	end)
@@ -367,6 +368,7 @@ oracle.protects = {
 	{ "data-dir", "departing", "leave" },
 	{ "not-proven-dead", "joining" },
 	{ "not-proven-dead", "strangers", "remove" },
+	{ "not-proven-dead", "shrunk", "remove" },
 	{ "quorum-after", "growing" },
 	{ "quorum-after", "departing", "leave" },
 	{ "one-at-a-time", "departing", "leave" },

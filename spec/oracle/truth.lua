@@ -192,7 +192,7 @@ local function see_list(world, facts)
 	if not list then return end
 	local inventory = { self = world.me, instances = {}, desired = list.desired, complete = list.complete ~= false,
 		gone = list.gone or "dead", forgotten = list.forgotten, lag = 15, source = "oracle", read = CLOCK - (list.age or 1) }
-	inventory.resolved = world.resolved
+	inventory.resolved, inventory.scaled_away = world.resolved, list.scaled_away
 	inventory.same_since = inventory.read - (list.settled == false and 1 or 20)
 	for _, name in ipairs(world.order) do
 		local state = list.states[name]

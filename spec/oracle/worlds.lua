@@ -703,11 +703,12 @@ function families.first_boot(visit)
 end
 
 families.retiring = require "spec.oracle.resize".worlds
+families.shrunk = require "spec.oracle.resize".shrunk_worlds
 
 families.order = {
 	"founding", "flipping", "hasty", "replacing", "unlisted", "resizing", "marked", "rivals", "joining", "added", "reused", "growing",
 	"removing", "restarting", "misread", "silent", "vanished", "departing", "strangers", "lost", "first_boot",
-	"retiring",
+	"retiring", "shrunk",
 }
 
 return families

@@ -25,6 +25,15 @@ describe("all_of", function()
 			list.complete, list.why, list.lag, list.source, list.gone })
 	end)
 
+	it("keeps what the parts say about a scale-down", function()
+		local list = assert(all_of {
+			part { instances = { one("a", 1) }, self = "a" },
+			part { instances = { one("b", 2) }, size_setting = "`replicas`", former_volumes = { "v" }, scaled_away = { "7" } },
+			part { instances = { one("c", 3) }, former_volumes = { "w" }, scaled_away = { "8" } },
+		} {})
+		assert.same({ "`replicas`", { "v", "w" }, { "7", "8" } }, { list.size_setting, list.former_volumes, list.scaled_away })
+	end)
+
 	it("is complete where every part is, and asks each for the members without a machine", function()
 		local asked = {}
 		local function whole(list)

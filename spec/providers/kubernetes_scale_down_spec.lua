@@ -1,13 +1,15 @@
 -- The option `scale_down` of kubernetes.endpoints on random StatefulSets. SEED=N repeats one case.
 --
 -- Invariant: a pod's member is removed only if the pod's StatefulSet has at least one replica, and the pod's ordinal
--- lies beyond them. That holds for the supervisor and for `leave --if-surplus`, whichever pods are terminating.
+-- lies beyond them. That holds for a retirement, for `leave --if-surplus` and for the eviction of a pod that is down,
+-- whichever pods are terminating.
 -- SPDX-License-Identifier: MIT
 local clouds = require "spec.providers.clouds"
 local json = require "core.json"
 local served = require "spec.providers.served"
 local steady = require "policies.steady"
 local surplus = require "reconcile.surplus"
+local tables = require "util.tables"
 local testing = require "testing"
 
 local CLOUD = clouds["kubernetes.endpoints"]
@@ -44,12 +46,17 @@ local function serve(s, cluster)
 	s.server:say({ path = CLOUD.list, answers = { { body = CLOUD.page(cluster.pods) } } }, table.unpack(rules))
 end
 
-local function discover(s, options)
+local function discover(s, options, missing)
 	return assert(s:look(function(o)
 		o.token_file = s.here:write("token", "t")
 		for key, value in pairs(options) do o[key] = value end
 		return CLOUD.make(o)
-	end))
+	end, nil, missing))
+end
+
+local function is_beyond(cluster, pod)
+	local set = pod.set
+	return not cluster.denied and not set.deleted and set.replicas > 0 and pod.index >= set.replicas
 end
 
 -- Returns the facts of a pod whose cluster is healthy.
@@ -74,8 +81,7 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 			serve(s, cluster)
 			local list = discover(s, { self = cluster.pods[1].name, scale_down = true })
 			for _, pod in ipairs(cluster.pods) do
-				local set, f = pod.set, facts_of(pod.name, list, size)
-				local expected = not cluster.denied and not set.deleted and set.replicas > 0 and pod.index >= set.replicas
+				local f, expected = facts_of(pod.name, list, size), is_beyond(cluster, pod)
 				local plan = steady.decide(f)
 				local retires = plan.action == "retire" and testing.judge(f, plan) == true
 				assert.same({ expected, expected }, { retires, surplus.decide(f).action == "leave" },
@@ -84,6 +90,45 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 			end
 		end
 		assert.is_true(SEED ~= nil or removals > SEEDS / 5)
+	end)
+
+	it("evicts a member if and only if its pod is down and its host name lies beyond at least one replica", function()
+		local removals = 0
+		for seed = SEED or 1, SEED or SEEDS do
+			math.randomseed(seed)
+			local cluster = random_cluster()
+			local pods, me, down = cluster.pods, cluster.pods[1].name, 0
+			local given = { me = me, members = {}, machines = {}, answers = {}, list = { gone = "unknown" }, supervised = true,
+				keeps = true, disk = "member" }
+			for i, pod in ipairs(pods) do
+				pod.down = i > 1 and down < (#pods - 1) // 2 and math.random(2) == 1
+				pod.gone, down = pod.down and math.random(2) == 1, down + (pod.down and 1 or 0)
+				pod.namespace = math.random(6) == 1 and "other" or "db"
+				given.members[i], given.answers[pod.name] = pod.name, pod.down and "unknown" or "quorum"
+				given.machines[pod.name] = pod.gone and "gone" or "leaving"
+			end
+			local f, missing, pod_of = testing.facts(given), {}, {}
+			for i, member in ipairs(f.cluster.members) do
+				local pod = tables.find(pods, "name", member.name)
+				pod_of[member.id] = pod
+				missing[i] = { id = member.id, name = "etcd-" .. math.random(0, 9), -- a policy can choose any name
+					peer_urls = { ("http://%s.etcd.%s.svc.cluster.local:2380"):format(pod.name, pod.namespace) } }
+			end
+			cluster.pods = tables.filter(pods, function(pod) return not pod.gone end)
+			serve(s, cluster)
+			f.inventory.scaled_away = discover(s, { self = me, scale_down = true }, missing).scaled_away
+
+			local plan, evictable = steady.decide(f), {}
+			for id, pod in pairs(pod_of) do
+				evictable[id] = pod.down and pod.namespace == "db" and is_beyond(cluster, pod) or nil
+				assert.equal(evictable[id] == true, testing.judge(f, { action = "remove", member = id, reason = "a test" }) == true,
+					("SEED=%d, pod %s"):format(seed, pod.name))
+			end
+			assert.equal(next(evictable) ~= nil, plan.action == "remove", "SEED=" .. seed)
+			assert.is_true(plan.action ~= "remove" or evictable[plan.member], "SEED=" .. seed)
+			removals = removals + (plan.action == "remove" and 1 or 0)
+		end
+		assert.is_true(SEED ~= nil or removals > SEEDS / 15, removals)
 	end)
 
 	local set = { name = "etcd", replicas = 2 }
@@ -115,7 +160,8 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 
 	it("changes nothing unless it is set", function()
 		serve(s, { sets = { set }, pods = pods })
-		local list = discover(s, { self = "etcd-1" })
+		local list = discover(s, { self = "etcd-1" }, { { id = "7", name = "etcd-3", peer_urls = { "http://etcd-3.etcd.db.svc.cluster.local:2380" } } })
+		assert.is_nil(list.scaled_away)
 		assert.equal("etcd-0 live, etcd-1 leaving, etcd-2 live", served.states(list))
 		assert.equal("standby", surplus.decide(facts_of("etcd-1", list)).action) -- a rollout may be removing the option
 	end)

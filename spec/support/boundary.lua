@@ -24,7 +24,7 @@ local WORDS = {
 	"live", "dead", "unknown", ("x"):rep(5000), "18446744073709551616", "etcd", "env", "/dev/null", "true", "\27[31m", "é",
 }
 local KEYS = {
-	"self", "instances", "desired", "complete", "gone", "lag", "source", "forgotten", "why", "id", "name", "address",
+	"self", "instances", "desired", "complete", "gone", "lag", "source", "forgotten", "scaled_away", "why", "id", "name", "address",
 	"addresses", "private_v4", "zone", "region", "launched", "since", "tags", "state", "action", "reason", "member", "own",
 	"learner", "members", "exec", "exit", "row", "waiting_for", "instance", "peer_urls", "what", "values", "wanted",
 	"changed", "cluster_id", "token", "list", "founder", "time", "confirmed", 1, 2, 3, 0, -1, 2 ^ 53, 1.5, true,

@@ -3,6 +3,7 @@
  */
 #include "gate/rules.h"
 
+#include <stdio.h>
 #include <string.h>
 
 /* A member may be this machine's own only if its name is not that of another machine that is
@@ -68,6 +69,17 @@ static bool idle_learner(const struct view *v, const struct member *m)
 	return false;
 }
 
+/* Such an instance is not dead, because the next scale-up brings it back with its data.  That is
+ * harmless here: a removal commits only with quorum, and a removed member joins as a new one. */
+static bool scaled_away(const struct view *v, const struct member *m)
+{
+	char id[sizeof "18446744073709551615"];
+
+	snprintf(id, sizeof id, "%" PRIu64, m->id);
+	return seen_holds(&v->inventory.dropped, id) && !seen_incomplete(v) && seen_settled(v) &&
+	       seen_fresh(v) && seen_silent(v, m);
+}
+
 /* Another member that advertises one of its peer URLs. */
 static const struct member *twin(const struct members *list, const struct member *m)
 {
@@ -108,7 +120,7 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 		    "the members disagree on whether member %" PRIx64
 		    " (%s) exists, because a membership change is still being applied; retrying",
 		    m->id, seen_name(m));
-	if (own_slot(v, m) || idle_learner(v, m))
+	if (own_slot(v, m) || idle_learner(v, m) || scaled_away(v, m))
 		return true;
 	const char *alive = seen_member_alive(v, m);
 	if (alive && !v->inventory.given)

@@ -159,6 +159,7 @@ static void read_inventory(struct reader *r, struct view *v)
 	v->inventory.complete = field_flag(r, "complete");
 	v->inventory.exhaustive = !strcmp(field_string(r, "gone"), "dead");
 	v->inventory.forgotten = field_texts(r, "forgotten");
+	v->inventory.dropped = field_texts(r, "scaled_away");
 	v->inventory.self = field_text(r, "self");
 	field_number(r, "lag", &v->inventory.lag);
 	field_number(r, "read", &v->inventory.read);

@@ -110,6 +110,7 @@ struct inventory {              /* the provider's list */
 	struct place *places;   /* host names, resolved */
 	size_t nplaces;         /* how many */
 	struct texts forgotten; /* names asked for by id that the provider does not know any more */
+	struct texts dropped;   /* scaled_away: decimal IDs of members beyond the desired size */
 	const char *self;       /* id of this machine, or NULL */
 	const char *why;        /* it was not read */
 	double lag;             /* seconds by which the provider may trail the truth */

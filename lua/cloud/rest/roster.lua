@@ -225,6 +225,7 @@ function roster.of(o, chosen, all, seen, doubt)
 		self = mine or seen.self, instances = list.instances, desired = desired, complete = not doubt, why = doubt,
 		gone = "unknown", forgotten = deleted, lag = o.lag or 15, source = o.what,
 		former_volumes = o.former_volumes and o.former_volumes(seen.also, seen.here),
+		scaled_away = o.scaled_away and o.scaled_away(seen.also, seen.here, seen.missing),
 	}
 end
 

@@ -3,7 +3,7 @@
 --
 -- To change it, run `etcd-bootstrap export policies.rules.eviction` beside your policy file.  Edit `grace_period` to
 -- change when a member is evicted, and `assess` to change which.  The safety gate still refuses to remove a member
--- that is not proven dead, or whose removal would lose quorum.
+-- that is neither proven dead nor scaled away, or whose removal would lose quorum.
 -- SPDX-License-Identifier: MIT
 local facts = require "sdk.facts"
 local plan = require "sdk.plan"
@@ -21,10 +21,21 @@ local function never_started(f, member)
 	return member.learner and not member.started and added and f.now - added >= facts.limits.unstarted
 end
 
+local function is_scaled_away(f, member)
+	for _, id in ipairs(f.inventory and f.inventory.scaled_away or {}) do
+		if id == member.id then return facts.settled(f) end
+	end
+	return false
+end
+
 -- Returns nil to keep a member.  Otherwise returns why to evict it, the Unix time when that is due, and the
 -- unmatched instances that could still be this member.
 local function assess(f, settings, member)
 	if facts.responds(f, member) then return nil end
+	if is_scaled_away(f, member) then -- no grace period, since other surplus members may be waiting to retire
+		local why = ("%s is unreachable and its instance was scaled away"):format(plan.who(member))
+		return { why = why, due = f.now, unmatched = {} }
+	end
 	local how, since = facts.dead(f, member)
 	local unmatched = how == "absent" and facts.unmatched(f, member) or {}
 	if never_started(f, member) and (not how or unmatched[1]) then

@@ -54,6 +54,23 @@ kubernetes.describe("scaling", function(it)
 		assert_no_hook_failed(ns)
 	end)
 
+	it("keeps quorum from three members to one, although a surplus pod is down, and grows again", function(ns)
+		local release = chart.release(ns)
+		release:apply { replicaCount = 3 }
+		local writer = ns:writer "etcd"
+		local before = await_size(ns, writer, 3)
+		ns:run "kubectl create quota two --hard=pods=2; kubectl wait quota/two --for 'jsonpath={.status.used.pods}'"
+		ns:run "kubectl delete pod etcd-2"
+		release:submit { replicaCount = 1 }
+		assert_kept(before, await_size(ns, writer, 1))
+		ns:verify(writer)
+		ns:run "kubectl delete quota two"
+		release:submit { replicaCount = 3 }
+		await_size(ns, writer, 3)
+		ns:verify(writer)
+		assert_no_hook_failed(ns)
+	end)
+
 	it("removes no member while the pods may not list StatefulSets, names `replicas` as the cure, and starts no second cluster", function(ns)
 		local release = chart.release(ns)
 		release:apply { replicaCount = 3 }
