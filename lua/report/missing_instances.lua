@@ -9,8 +9,6 @@ local tables = require "util.tables"
 
 local missing_instances = {}
 
-local EVICT = "`etcd-bootstrap evict --member %s --override not-proven-dead`"
-
 ---Returns whether a member is unreachable and its instance is not listed.
 ---@param f Facts
 ---@param member Member
@@ -19,6 +17,17 @@ function missing_instances.includes(f, member)
 	local list = f.inventory
 	if not list or not list.size_setting or not list.complete then return false end
 	return not liveness.instances_of(member, list)[1] and clusters.silent(member, f.probes)
+end
+
+---Returns whether a member is unreachable and the provider says that a scale-down has removed its instance. A single
+---look at the list does not ask about the member of a listed instance, so that instance's own mark counts too.
+---@param f Facts
+---@param member Member
+---@return boolean
+function missing_instances.is_surplus(f, member)
+	if not f.inventory or not clusters.silent(member, f.probes) then return false end
+	return tables.contains(f.inventory.scaled_away, member.id)
+		or (clusters.instance(f.inventory, member.instance) or {}).surplus == true
 end
 
 local function missing_voters(f, cluster)
@@ -42,6 +51,14 @@ end
 
 local function has_shrunk(f, cluster)
 	return is_full(f) or #clusters.voters(cluster) > size_of(f)
+end
+
+local function evict_commands(members, flags)
+	local commands = {}
+	for i, member in ipairs(members) do
+		commands[i] = ("`etcd-bootstrap evict --member %s%s`"):format(plan.hex(member.id), flags)
+	end
+	return table.concat(commands, " and ")
 end
 
 local function describe(f, missing)
@@ -87,10 +104,17 @@ end
 ---@return string
 function missing_instances.advise(f, cluster, missing)
 	if not is_full(f) then return advise_start(missing) end
-	local commands = {}
-	for i, member in ipairs(missing) do commands[i] = EVICT:format(plan.hex(member.id)) end
 	return ("%s. If you have scaled down on purpose, run %s. Otherwise set %s")
-		:format(describe(f, missing), table.concat(commands, " and "), raise(f, cluster, missing))
+		:format(describe(f, missing), evict_commands(missing, " --override not-proven-dead"), raise(f, cluster, missing))
+end
+
+---Returns the advice for voters that `is_surplus` accepts.
+---@param surplus Member[]
+---@return string
+function missing_instances.advise_surplus(surplus)
+	return ("a scale-down has removed the %s of %s, so no replacement is needed. If no supervisor evicts %s, run %s")
+		:format(surplus[2] and "instances" or "instance", names(surplus), surplus[2] and "them" or "it",
+			evict_commands(surplus, ""))
 end
 
 return missing_instances

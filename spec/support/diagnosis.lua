@@ -125,7 +125,8 @@ local function measurements(f, given)
 		local probe = f.probes[key]
 		if probe.peer_url ~= f.me.peer_urls[1] then
 			table.insert(measured.peer, peer_like(probe, (given.peer or {})[key] or {}))
-			measured.peer[#measured.peer].gone = (tables.find(f.inventory and f.inventory.instances, "id", key) or {}).state == "dead"
+			local instance = tables.find(f.inventory and f.inventory.instances, "id", key) or {}
+			measured.peer[#measured.peer].gone = instance.state == "dead" or instance.surplus
 		end
 	end
 	return measured

@@ -7,6 +7,7 @@ local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
 local steps = require "reconcile.apply.history"
 local supervised = require "reconcile.supervised"
+local surplus = require "reconcile.surplus"
 
 ---@class ResizeJob : Job
 ---@field private tracker Tracker
@@ -25,7 +26,7 @@ function resize:intercept(turn)
 	end
 	local leaving = supervised.resize_state(f) == "leaving"
 	if f.inventory and not leaving and supervised.healthy(f) then self.tracker:forget() end
-	self.tracker:wait(f.supervised and leaving
+	self.tracker:wait(f.supervised and leaving and not surplus.is_removed(f)
 		and "this instance is due to be terminated, but its member cannot be removed safely yet. Keep the instance "
 		.. "running, and check the other members with `etcd-bootstrap status`" or nil)
 end

@@ -32,6 +32,18 @@ describe("a resize", function()
 		assert.same({ "failed", "failed", "ok" }, { condition "live", condition("leaving", true), condition("live", true) })
 	end)
 
+	it("asks to keep a leaving instance running only until its member has been removed", function()
+		local job = require "supervisor.jobs.resize".new((supervisor.services()))
+		local function condition(removed)
+			local f = testing.facts { me = "a", machines = { a = "leaving", b = "live", c = "live" }, members = { "a", "b", "c" },
+				disk = "member", resize = true, supervised = true }
+			f.data_dir.member_id = removed and "7" or f.data_dir.member_id
+			scratch.logged(job.intercept, job, { facts = f, action = removed and "fail" or "wait" })
+			return job:report().condition
+		end
+		assert.same({ "waiting", "ok" }, { condition(false), condition(true) })
+	end)
+
 	for _, case in ipairs {
 		{ "retires on facts read under the lock", "retire", changed = true, "ok" },
 		{ "adds an extra member on facts read under the lock", "add", changed = true, "ok" },

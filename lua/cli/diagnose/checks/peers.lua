@@ -14,7 +14,7 @@ local task = require "util.task"
 ---@class PeerMeasurement
 ---@field name string
 ---@field url string
----@field gone boolean?  the provider lists no running instance for it
+---@field gone boolean?  the provider lists no running instance for it, or only a surplus one
 ---@field request Connection
 ---@field large Connection?  a request and a response that need packets of the full size
 ---@field samples {seconds: number?, error: string?, code: Code?, paced: boolean?}[]  of TCP handshakes
@@ -36,7 +36,7 @@ local LOOK = "`ip -s link`, `tc qdisc show` and `nft list ruleset` show its erro
 
 local function is_gone(f, member)
 	return f.inventory and not tables.any(liveness.instances_of(member, f.inventory), function(instance)
-		return instance.state ~= "dead"
+		return instance.state ~= "dead" and not instance.surplus
 	end)
 end
 
