@@ -19,15 +19,14 @@ function missing_instances.includes(f, member)
 	return not liveness.instances_of(member, list)[1] and clusters.silent(member, f.probes)
 end
 
----Returns whether a member is unreachable and the provider says that a scale-down has removed its instance. A single
----look at the list does not ask about the member of a listed instance, so that instance's own mark counts too.
+---Returns whether the provider says that a scale-down has removed a member's instance. The list may have been read
+---before the member was missed, so the instance's own mark counts too.
 ---@param f Facts
 ---@param member Member
 ---@return boolean
 function missing_instances.is_surplus(f, member)
-	if not f.inventory or not clusters.silent(member, f.probes) then return false end
-	return tables.contains(f.inventory.scaled_away, member.id)
-		or (clusters.instance(f.inventory, member.instance) or {}).surplus == true
+	return f.inventory ~= nil and (tables.contains(f.inventory.scaled_away, member.id)
+		or (clusters.instance(f.inventory, member.instance) or {}).surplus == true)
 end
 
 local function missing_voters(f, cluster)
@@ -67,7 +66,8 @@ end
 
 -- The members may have gaps in their numbering, so their count is only a lower bound.
 local function raise(f, cluster, missing)
-	return ("%s to its former value, at least %d, which brings %s data"):format(f.inventory.size_setting,
+	return ("%s to its former value, at least %d, which brings %s data"):format(
+		f.inventory.size_setting or "the number of instances",
 		math.max(#clusters.voters(cluster), size_of(f) + 1), missing[2] and "them back with their" or "it back with its")
 end
 
@@ -108,13 +108,20 @@ function missing_instances.advise(f, cluster, missing)
 		:format(describe(f, missing), evict_commands(missing, " --override not-proven-dead"), raise(f, cluster, missing))
 end
 
----Returns the advice for voters that `is_surplus` accepts.
+---Returns the advice for voters that `is_surplus` accepts and that cannot retire. A deleted pod's etcd may go on voting
+---for a while, but a majority of them cannot be evicted.
+---@param f Facts
+---@param cluster Cluster
 ---@param surplus Member[]
 ---@return string
-function missing_instances.advise_surplus(surplus)
-	return ("a scale-down has removed the %s of %s, so no replacement is needed. If no supervisor evicts %s, run %s")
-		:format(surplus[2] and "instances" or "instance", names(surplus), surplus[2] and "them" or "it",
-			evict_commands(surplus, ""))
+function missing_instances.advise_surplus(f, cluster, surplus)
+	local voters, noun = #clusters.voters(cluster), surplus[2] and "instances" or "instance"
+	local cause = ("a scale-down has removed the %s of %s"):format(noun, names(surplus))
+	if voters - #surplus < clusters.majority(voters) then
+		return ("%s, which quorum still needs. Set %s"):format(cause, raise(f, cluster, surplus))
+	end
+	return ("%s, so no replacement is needed. If no supervisor evicts %s, run %s")
+		:format(cause, surplus[2] and "them" or "it", evict_commands(surplus, ""))
 end
 
 return missing_instances

@@ -61,14 +61,17 @@ function machines.patience(run)
 	return math.max(run.deadline - task.now(), LEAST)
 end
 
--- Whether a member's machine is in no list, and the provider has not been asked for it: it may know it by its id.  Only
--- where its list may trail the truth does it look anything up.
+-- Returns whether the provider has yet to be asked about a member whose instance is unlisted or surplus. It may know
+-- the first by its ID, and reports the second in `scaled_away`. Only a provider whose list can lag looks anything up.
 ---@param run Run
 ---@return boolean
 function machines.unasked(run)
 	local known = state_of(run)
 	for _, member in ipairs(known.last and (known.last.lag > 0 or is_paced(run, known)) and known.missing or {}) do
-		if not known.asked[member.name] and not alive.own_instances(member, known.last)[1] then return true end
+		if not known.asked[member.name] then
+			local instance = alive.own_instances(member, known.last)[1]
+			if not instance or instance.surplus then return true end
+		end
 	end
 	return false
 end

@@ -4,6 +4,7 @@ local advice = require "report.advice"
 local clusters = require "facts.clusters"
 local gate = require "core.gate"
 local health = require "report.health"
+local missing_instances = require "report.missing_instances"
 local plan = require "sdk.plan"
 local tables = require "util.tables"
 
@@ -16,10 +17,14 @@ local function of_list(f, add)
 		return not assert(tables.find(f.cluster.members, "name", name)).instance
 	end)
 	if not unlisted[1] then return end
+	local surplus = tables.filter(f.cluster.members, function(member)
+		return tables.contains(unlisted, member.name) and missing_instances.is_surplus(f, member)
+	end)
 	local problem = add("member-unlisted",
 		("%s's instance list lacks %s of cluster %s: %s"):format(advice.here(f), plan.count(#unlisted, "running voter"),
 			plan.hex(f.cluster.id), advice.names(unlisted)),
-		"make the policy key `discover` list every member, or run `etcd-bootstrap leave` on a node that is to go")
+		#surplus == #unlisted and missing_instances.advise_surplus(f, f.cluster, surplus)
+			or "make the policy key `discover` list every member, or run `etcd-bootstrap leave` on a node that is to go")
 	problem.expected = f.inventory.lag > 0
 end
 

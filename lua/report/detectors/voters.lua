@@ -62,13 +62,14 @@ local function voter_advice(s, cluster, down)
 	local f, dead, surplus, missing, others = s.facts, {}, {}, {}, {}
 	for _, status in ipairs(down) do
 		local member = status.member
-		local group = members.is_gone(f, member) and dead or missing_instances.is_surplus(f, member) and surplus
+		local group = members.is_gone(f, member) and dead
+			or missing_instances.is_surplus(f, member) and clusters.silent(member, f.probes) and surplus
 			or missing_instances.includes(f, member) and missing
 		table.insert(group or others, group and member or status)
 	end
 	local parts = { others[1] and advise_repair(s, others) }
 	parts[#parts + 1] = missing[1] and missing_instances.advise(f, cluster, missing)
-	parts[#parts + 1] = surplus[1] and missing_instances.advise_surplus(surplus)
+	parts[#parts + 1] = surplus[1] and missing_instances.advise_surplus(f, cluster, surplus)
 	parts[#parts + 1] = dead[1] and members.advise_eviction(f, dead)
 	local job = tables.find(s.jobs, "name", "membership") or {}
 	local waits = job.condition == "waiting" and job.detail and not pause.holds_back(s, job)

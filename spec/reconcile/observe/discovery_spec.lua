@@ -42,6 +42,14 @@ describe("machines", function()
 		assert.is_true(machines.unasked(run), "another machine is at its address")
 	end)
 
+	it("asks about the member of a listed instance only if that is surplus", function()
+		look()
+		machines.look_for(run, build.members "b")
+		assert.is_false(machines.unasked(run))
+		for _, instance in ipairs(machines.last(run).instances) do instance.surplus = true end
+		assert.is_true(machines.unasked(run))
+	end)
+
 	it("asks a provider whose list is the truth each time, and at no other", function()
 		lag = 0
 		look()
