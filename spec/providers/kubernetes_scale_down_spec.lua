@@ -131,6 +131,16 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 		assert.is_true(SEED ~= nil or removals > SEEDS / 15, removals)
 	end)
 
+	it("does not advise terminating a scaled-away pod while the list is settling", function()
+		local f = testing.facts { me = "a", members = { "a", "b", "c" }, machines = { a = "live", b = "live", c = "gone" },
+			answers = { a = "quorum", b = "quorum", c = "refused" }, list = { gone = "unknown", lag = 5 }, disk = "member" }
+		local id = tables.find(f.cluster.members, "name", "c").id
+		f.inventory.scaled_away, f.inventory.same_since = { id }, f.inventory.read
+		local permitted, refusal = testing.judge(f, { action = "remove", member = id, reason = "a test" })
+		assert.is_falsy(permitted)
+		assert.matches("changed within the last 5 seconds", refusal)
+	end)
+
 	local set = { name = "etcd", replicas = 2 }
 	local pods = { { name = "etcd-0", address = "10.99.0.1", word = "ready" },
 		{ name = "etcd-1", address = "10.99.0.2", word = "terminating" }, { name = "etcd-2", address = "10.99.0.3", word = "ready" } }

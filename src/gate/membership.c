@@ -76,8 +76,7 @@ static bool scaled_away(const struct view *v, const struct member *m)
 	char id[sizeof "18446744073709551615"];
 
 	snprintf(id, sizeof id, "%" PRIu64, m->id);
-	return seen_holds(&v->inventory.dropped, id) && !seen_incomplete(v) && seen_settled(v) &&
-	       seen_fresh(v) && seen_silent(v, m);
+	return seen_holds(&v->inventory.dropped, id);
 }
 
 /* Another member that advertises one of its peer URLs. */
@@ -120,8 +119,10 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 		    "the members disagree on whether member %" PRIx64
 		    " (%s) exists, because a membership change is still being applied; retrying",
 		    m->id, seen_name(m));
-	if (own_slot(v, m) || idle_learner(v, m) || scaled_away(v, m))
+	if (own_slot(v, m) || idle_learner(v, m))
 		return true;
+	if (scaled_away(v, m) && seen_silent(v, m))
+		return rule_current_list(v, why);
 	const char *alive = seen_member_alive(v, m);
 	if (alive && !v->inventory.given)
 		return rule_no(why,

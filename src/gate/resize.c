@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-static bool reported_leaving(const struct view *v, struct why *why)
+bool rule_current_list(const struct view *v, struct why *why)
 {
 	const char *missing = seen_incomplete(v);
 
@@ -16,6 +16,13 @@ static bool reported_leaving(const struct view *v, struct why *why)
 		    "the provider's instance list is out of date, or changed within the last %g "
 		    "seconds; retrying discovery",
 		    v->inventory.lag);
+	return true;
+}
+
+static bool reported_leaving(const struct view *v, struct why *why)
+{
+	if (!rule_current_list(v, why))
+		return false;
 	for (size_t i = 0; i < v->inventory.n; i++)
 		if (v->inventory.at[i].state == LEAVING && !strcmp(v->inventory.at[i].id, v->me.id))
 			return true;

@@ -102,4 +102,7 @@ bool rule_restorable(const struct view *v, struct why *why);
 /* Returns the "NAME-SHA256" that ends the token of a restore, or NULL for any other token. */
 const char *rule_token_backup(const char *token);
 
+/* Refuses unless the provider's list is complete, settled and fresh. */
+bool rule_current_list(const struct view *v, struct why *why);
+
 #endif
