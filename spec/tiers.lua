@@ -51,7 +51,8 @@ return {
 			"cloud/rest/clouds_yaml", "config/load", "config/sandbox", "cli/commands/test", "cli/commands/cert",
 			"cli/commands/export", "docs/tasks", "backup/archive/archiver", "launch/redaction", "cli/input_files",
 			"tools/tools", "launch/sample_output", "integration/incidents/incomplete_data",
-			"integration/incidents/other_user", "templates/jobs", "docs/units",
+			"integration/incidents/other_user", "templates/jobs", "docs/units", "supervisor/jobs/termination_hook",
+			"templates/guard", "core/links", "tools/runner", "cli/commands/check",
 		},
 		commands = {
 			in_user_namespace(65536, { "etcd/fstab", "reconcile/replacing", "supervisor/supervising", "backup/schedule",
