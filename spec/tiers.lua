@@ -129,7 +129,7 @@ return {
 			"lua/backup/archive/deletion_mark.lua", "lua/etcd/kubernetes_objects.lua", "examples/helm/", "examples/alerts.yaml",
 			"tools/publish" },
 		specs = { "integration/examples/control_plane", "integration/examples/kubernetes_undo",
-			"integration/cloud/kubernetes", "integration/examples/helm", "tools/publish" },
+			"integration/cloud/kubernetes", "integration/examples/helm", "integration/examples/publish" },
 	},
 	{
 		name = "clients", jobs_per_core = 1,
