@@ -267,7 +267,7 @@ local function gather(run, f, asking)
 		ask(run, f)
 		if multihomed.has_weighed(run, f.probes) then break end
 	end
-	probes.doubt(run, f.probes, f.data_dir) -- needs the reading from before the probes: a later one may be ahead of them
+	probes.doubt(run, f) -- needs the data directory as read before the probes: a later reading may be ahead of them
 	if f.data_dir.state == "member" then removal.verify(run, f.probes, f.data_dir) end
 	succession.observe(run, f, (known_members.recall(run)))
 	neighbours.disregard(f, (former_list.successor(run)))

@@ -218,14 +218,20 @@ function probes.ask(run, f, targets)
 	probes.place(f)
 end
 
+-- Returns whether another listed instance runs the local member's ID. Its log is not this disk's, as when each of
+-- several etcds has started with the default settings.
+local function is_twin(f, probe)
+	return probe.member_id == f.data_dir.member_id and probe.key ~= probe.peer_url and probe.key ~= f.me.id
+end
+
 -- The etcds of this data's cluster that say they work, and have applied less than this disk has -> Probe[]
 -- A follower may be behind for a while, and only this machine's own counts then.  The leader is never behind: where it
 -- is, the whole cluster has lost entries.
-local function behind(data, list)
-	local mine, all, led = {}, {}, false
+local function behind(f, list)
+	local data, mine, all, led = f.data_dir, {}, {}, false
 	for _, probe in pairs(list) do
 		local less = (probe.applied or math.huge) < (data.applied or 0)
-		if less and probe.verdict == "quorum" and probe.cluster_id == data.cluster_id then
+		if less and probe.verdict == "quorum" and probe.cluster_id == data.cluster_id and not is_twin(f, probe) then
 			all[#all + 1] = probe
 			if probe.member_id == data.member_id then mine[1] = probe end
 			led = led or probe.member_id == probe.leader and facts.find(probe.members or {}, data.member_id) ~= nil
@@ -238,11 +244,11 @@ end
 -- database, its entries are counted anew: etcd commits what is written, and passes it over as applied already, so that
 -- every write hangs (seen with etcd 3.4 and 3.5).  This machine's database was read before etcd was asked, so it is
 -- ahead only in that case, or while many entries are being applied: then etcd has caught up a moment later.
-function probes.doubt(run, responses, data)
-	local suspects = behind(data, responses)
+function probes.doubt(run, f)
+	local data, suspects = f.data_dir, behind(f, f.probes)
 	if not suspects[1] then return end
 	task.sleep(DOUBT)
-	for _, again in ipairs(behind(data, probes.again(run, suspects))) do
+	for _, again in ipairs(behind(f, probes.again(run, suspects))) do
 		local probe = tables.find(suspects, "key", again.key)
 		local own = probe.member_id == data.member_id
 		probe.verdict, probe.passed_over = "no-quorum", data.applied

@@ -84,7 +84,7 @@ describe("reconcile.observe.observe", function()
 		["reconcile.observe.removal"] = { verify = function() end },
 		["standing.probing"] = { connection = function() return {} end },
 		["reconcile.observe.probes"] = {
-			doubt = function(_, _, data) doubted = data end,
+			doubt = function(_, f) doubted = f.data_dir end,
 			place = function() note "place" end,
 			targets = function(_, _, ask_myself) return ask_myself and "myself as well" or "the others" end,
 			ask = function(_, f, whom)

@@ -248,18 +248,18 @@ describe("probes", function()
 	it("look through an etcd that passes over what is written, and give it a moment to catch up", function()
 		answers[1] = { mine(20) }
 		local f = on_data(10)
-		probes.doubt(run, f.probes, f.data_dir)
+		probes.doubt(run, f)
 		assert.same({ "no-quorum", 50, 1 }, { f.probes["i-a"].verdict, f.probes["i-a"].passed_over, slept })
 		assert.truthy(f.probes["i-a"].why:find("the local WAL ends before entry 50, which the database has already applied", 1, true))
 		assert.is_false(asked[1].learn)
 		local said = f.probes["i-a"].why
 		answers[1] = { mine(30) }
 		f = on_data(20)
-		probes.doubt(run, f.probes, f.data_dir)
+		probes.doubt(run, f)
 		assert.equal(said, f.probes["i-a"].why)
 		answers[1] = { mine(50) }
 		f = on_data(10)
-		probes.doubt(run, f.probes, f.data_dir)
+		probes.doubt(run, f)
 		assert.equal("quorum", f.probes["i-a"].verdict)
 	end)
 
@@ -271,21 +271,28 @@ describe("probes", function()
 			answers[1] = { other("b", leader) }
 			local f = on_data(50)
 			f.probes["i-b"] = other("b", leader)
-			probes.doubt(run, f.probes, f.data_dir)
+			probes.doubt(run, f)
 			assert.same({ "quorum", verdict }, { f.probes["i-a"].verdict, f.probes["i-b"].verdict })
 		end
 	end)
 
+	it("do not judge another instance's etcd by this disk, although it has the same member ID", function()
+		local f = on_data(50)
+		f.probes["i-b"] = build.with(mine(10), { key = "i-b", leader = build.id "a" })
+		probes.doubt(run, f)
+		assert.same({ "quorum", 0 }, { f.probes["i-b"].verdict, #asked })
+	end)
+
 	it("doubt nobody else", function()
-		for _, f in ipairs { on_data(50), on_data(10, "learner"), on_data(false) } do probes.doubt(run, f.probes, f.data_dir) end
+		for _, f in ipairs { on_data(50), on_data(10, "learner"), on_data(false) } do probes.doubt(run, f) end
 		for key, value in pairs { cluster_id = "255", member_id = "255" } do
 			local f = on_data(10)
 			f.data_dir[key] = value
-			probes.doubt(run, f.probes, f.data_dir)
+			probes.doubt(run, f)
 		end
 		local f = on_data(10)
 		f.data_dir.applied = nil
-		probes.doubt(run, f.probes, f.data_dir)
+		probes.doubt(run, f)
 		assert.same({ 0, 0 }, { #asked, slept })
 	end)
 end)

@@ -75,7 +75,7 @@ function origins.packaged(trial, nodes, variant)
 	local kept, discarded = nodes[1], { table.unpack(packaged, 2) }
 	trial:set_list(nodes, nodes)
 	for _, node in ipairs(packaged) do start_etcd(trial, node, {}) end
-	write_through(trial, kept)
+	for _ = 1, 3 do write_through(trial, kept) end -- so that its database is ahead of the others' logs
 	for _, node in ipairs(discarded) do trial.acknowledged[write_through(trial, node)] = nil end
 	for _, node in ipairs(discarded[1] and nodes or {}) do invariants.reports_split_brain(trial, node) end
 	if variant == "mixed" then
