@@ -4,14 +4,6 @@ local private = require "util.private"
 
 local once = {}
 
--- A request's timeout is often what was left until a deadline, so it differs from one attempt to the next.
----@param text any
----@return any
-local function without_timeout(text)
-	if type(text) ~= "string" then return text end
-	return (text:gsub("(within) [%d.]+ s", "%1"):gsub("(timed out after) [%d.]+ s", "%1"))
-end
-
 -- A memory of what was said.  The function that is returned takes a key, which names the matter, and the text, and
 -- returns whether the text is to be said now.  A text of nil means that there is nothing to say any more: the same
 -- text is news again after it.
@@ -19,7 +11,6 @@ end
 function once.new()
 	local said = {}
 	return function(key, text)
-		text = without_timeout(text)
 		local news = text ~= nil and text ~= said[key]
 		said[key] = text
 		return news

@@ -241,6 +241,13 @@ socketserver.UnixStreamServer("socket", Handler).serve_forever()]], dir = long }
 		end)
 	end
 
+	it("names the same timeout if this process notices it late, so that a warning is not repeated", function()
+		local request = task.spawn(http.request, { url = "http://127.44.6.1:8005/", timeout = 1 })
+		task.sleep(0.3)
+		os.execute "sleep 1.5" -- blocks the event loop, as a lack of CPU time does
+		assert.matches("no response within 1 s", (select(2, request:join())))
+	end)
+
 	it("trusts the given authority, or nobody's when told not to verify", function()
 		for _, tls in ipairs { { ca = directory .. "/ours.crt" }, { verify = false } } do
 			assert.equal("secret", assert(http.request { url = "https://127.44.6.20:8443/", tls = tls }).body)

@@ -12,17 +12,6 @@ describe("once", function()
 		assert.same({ true, false, true, true, true, false, true }, heard)
 		assert.is_true(once.new()("a", "x"))
 	end)
-
-	it("does not take another timeout for another fault", function()
-		local news = once.new()
-		local heard = {}
-		for i, text in ipairs { "a: no response within 6 s", "a: no response within 5.5 s", "b: no response within 5.5 s",
-			"b: timed out after 2 s", "b: timed out after 0.25 s",
-			"b: not complete within 3 s", "b: not complete within 2 s" } do
-			heard[i] = news("key", text)
-		end
-		assert.same({ true, false, true, true, false, true, false }, heard)
-	end)
 end)
 
 describe("once.levels", function()

@@ -83,6 +83,11 @@ static const char *explain_timeout(const struct transfer *t, char *why, size_t n
 
 	curl_easy_getinfo(t->easy, CURLINFO_TOTAL_TIME_T, &total);
 	double s = (double)total / 1e6;
+	/* A process that lacks CPU time notices a timeout late. */
+	if (t->timeout > 0 && s > t->timeout)
+		s = t->timeout;
+	if (!t->connected && s > t->connect_timeout)
+		s = t->connect_timeout;
 	snprintf(limit, sizeof limit, s < 1 ? "%.1g s" : "%.0f s", s); /* not to change each time */
 	if (strstr(t->error, "Resolving timed out"))
 		fit(why, n, "DNS lookup timed out after %s", limit);

@@ -38,8 +38,9 @@ struct transfer {
 	CURL *easy;
 	struct curl_slist *headers;
 	const struct tls *tls;
-	struct buf head, body; /* head: of the last response alone */
-	size_t limit;          /* bytes of head and of body each */
+	struct buf head, body;           /* head: of the last response alone */
+	size_t limit;                    /* bytes of head and of body each */
+	double connect_timeout, timeout; /* seconds; a stream has no timeout, which is 0 */
 	CURLcode result;
 	long status;          /* of the response, 0 without one */
 	long os_errno;        /* of the failed connect, 0 when the system did not say */

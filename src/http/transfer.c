@@ -266,6 +266,8 @@ static long milliseconds(double seconds)
 
 void http_deadline(struct transfer *t, double connect, double total)
 {
+	t->connect_timeout = connect;
+	t->timeout = total;
 	curl_easy_setopt(t->easy, CURLOPT_CONNECTTIMEOUT_MS, milliseconds(connect));
 	curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, milliseconds(total));
 }
@@ -273,6 +275,7 @@ void http_deadline(struct transfer *t, double connect, double total)
 void http_stream(struct transfer *t, void (*came)(struct transfer *t), double silence)
 {
 	t->came = came;
+	t->timeout = 0;
 	curl_easy_setopt(t->easy, CURLOPT_BUFFERSIZE, READ_SIZE);
 	curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, 0L);
 	curl_easy_setopt(t->easy, CURLOPT_LOW_SPEED_LIMIT, 1L);
