@@ -224,6 +224,15 @@ local function is_twin(f, probe)
 	return probe.member_id == f.data_dir.member_id and probe.key ~= probe.peer_url and probe.key ~= f.me.id
 end
 
+-- Returns whether an etcd lists the local member's ID, and not at another instance's address.
+local function lists_local_member(f, probe)
+	local member, list = facts.find(probe.members or {}, f.data_dir.member_id), f.inventory or { instances = {} }
+	local there = member and tables.filter(list.instances, function(instance)
+		return instance.state ~= "dead" and facts.at_address(instance, member, list.resolved)
+	end)
+	return there ~= nil and (not there[1] or tables.find(there, "id", f.me.id) ~= nil)
+end
+
 -- The etcds of this data's cluster that say they work, and have applied less than this disk has -> Probe[]
 -- A follower may be behind for a while, and only this machine's own counts then.  The leader is never behind: where it
 -- is, the whole cluster has lost entries.
@@ -234,7 +243,7 @@ local function behind(f, list)
 		if less and probe.verdict == "quorum" and probe.cluster_id == data.cluster_id and not is_twin(f, probe) then
 			all[#all + 1] = probe
 			if probe.member_id == data.member_id then mine[1] = probe end
-			led = led or probe.member_id == probe.leader and facts.find(probe.members or {}, data.member_id) ~= nil
+			led = led or probe.member_id == probe.leader and lists_local_member(f, probe)
 		end
 	end
 	return led and all or mine

@@ -283,6 +283,14 @@ describe("probes", function()
 		assert.same({ "quorum", 0 }, { f.probes["i-b"].verdict, #asked })
 	end)
 
+	it("do not judge a cluster by this disk if it has the local member's ID on another instance", function()
+		local f, members = on_data(50), build.members "abc"
+		members[1].peer_urls = build.member("b").peer_urls
+		f.probes["i-c"] = build.with(build.etcd("c", "quorum", members), { key = "i-c", applied = 20, leader = build.id "c" })
+		probes.doubt(run, f)
+		assert.same({ "quorum", 0 }, { f.probes["i-c"].verdict, #asked })
+	end)
+
 	it("doubt nobody else", function()
 		for _, f in ipairs { on_data(50), on_data(10, "learner"), on_data(false) } do probes.doubt(run, f) end
 		for key, value in pairs { cluster_id = "255", member_id = "255" } do
