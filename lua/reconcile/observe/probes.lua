@@ -6,6 +6,7 @@ local probing = require "standing.probing"
 local task = require "core.task"
 local facts = require "facts.clusters"
 local identity = require "facts.identity"
+local known_members = require "reconcile.observe.known_members"
 local private = require "util.private"
 local tables = require "util.tables"
 local later = require "util.lazy"
@@ -224,26 +225,23 @@ local function is_twin(f, probe)
 	return probe.member_id == f.data_dir.member_id and probe.key ~= probe.peer_url and probe.key ~= f.me.id
 end
 
--- Returns whether an etcd lists the local member's ID, and not at another instance's address.
-local function lists_local_member(f, probe)
-	local member, list = facts.find(probe.members or {}, f.data_dir.member_id), f.inventory or { instances = {} }
-	local there = member and tables.filter(list.instances, function(instance)
-		return instance.state ~= "dead" and facts.at_address(instance, member, list.resolved)
-	end)
-	return there ~= nil and (not there[1] or tables.find(there, "id", f.me.id) ~= nil)
+-- Returns whether an etcd and the local data list each other's members. A cluster that has grown from a twin lists the
+-- local member's ID too.
+local function shares_log(run, f, probe)
+	return facts.find(probe.members or {}, f.data_dir.member_id) and not known_members.lacks(run, f, probe.member_id)
 end
 
 -- The etcds of this data's cluster that say they work, and have applied less than this disk has -> Probe[]
 -- A follower may be behind for a while, and only this machine's own counts then.  The leader is never behind: where it
 -- is, the whole cluster has lost entries.
-local function behind(f, list)
+local function behind(run, f, list)
 	local data, mine, all, led = f.data_dir, {}, {}, false
 	for _, probe in pairs(list) do
 		local less = (probe.applied or math.huge) < (data.applied or 0)
 		if less and probe.verdict == "quorum" and probe.cluster_id == data.cluster_id and not is_twin(f, probe) then
 			all[#all + 1] = probe
 			if probe.member_id == data.member_id then mine[1] = probe end
-			led = led or probe.member_id == probe.leader and lists_local_member(f, probe)
+			led = led or probe.member_id == probe.leader and shares_log(run, f, probe)
 		end
 	end
 	return led and all or mine
@@ -254,10 +252,10 @@ end
 -- every write hangs (seen with etcd 3.4 and 3.5).  This machine's database was read before etcd was asked, so it is
 -- ahead only in that case, or while many entries are being applied: then etcd has caught up a moment later.
 function probes.doubt(run, f)
-	local data, suspects = f.data_dir, behind(f, f.probes)
+	local data, suspects = f.data_dir, behind(run, f, f.probes)
 	if not suspects[1] then return end
 	task.sleep(DOUBT)
-	for _, again in ipairs(behind(f, probes.again(run, suspects))) do
+	for _, again in ipairs(behind(run, f, probes.again(run, suspects))) do
 		local probe = tables.find(suspects, "key", again.key)
 		local own = probe.member_id == data.member_id
 		probe.verdict, probe.passed_over = "no-quorum", data.applied

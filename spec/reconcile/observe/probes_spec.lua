@@ -14,6 +14,9 @@ describe("probes", function()
 			table.insert(asked, o)
 			return answers[#asked] or answers[#answers]
 		end }, { __index = etcd }),
+		["reconcile.observe.known_members"] = fresh("reconcile.observe.known_members", {
+			["etcd.storage.database"] = { members = function(database) return database end },
+		}),
 		["core.task"] = setmetatable({
 			sleep = function(seconds) slept = slept + seconds end, now = function() return clock end,
 		}, { __index = task }),
@@ -283,12 +286,22 @@ describe("probes", function()
 		assert.same({ "quorum", 0 }, { f.probes["i-b"].verdict, #asked })
 	end)
 
-	it("do not judge a cluster by this disk if it has the local member's ID on another instance", function()
-		local f, members = on_data(50), build.members "abc"
+	it("judge a leader by this disk only if that lists it, wherever the local member is registered", function()
+		local members = build.members "abc"
 		members[1].peer_urls = build.member("b").peer_urls
-		f.probes["i-c"] = build.with(build.etcd("c", "quorum", members), { key = "i-c", applied = 20, leader = build.id "c" })
-		probes.doubt(run, f)
-		assert.same({ "quorum", 0 }, { f.probes["i-c"].verdict, #asked })
+		local function leader()
+			return build.with(build.etcd("c", "quorum", members), { key = "i-c", applied = 20, leader = build.id "c" })
+		end
+		for names, verdict in pairs { abc = "no-quorum", a = "quorum", ab = "quorum", [""] = "no-quorum" } do
+			for _, runs in ipairs { true, false } do
+				local f = on_data(50)
+				answers[1], f.probes["i-c"], f.data_dir.locked = { leader() }, leader(), runs
+				f.probes["i-a"] = runs and build.with(mine(50), { members = build.members(names) }) or nil
+				run.place = { database = build.members(runs and "x" or names) }
+				probes.doubt(run, f)
+				assert.equal(verdict, f.probes["i-c"].verdict, ("%q, %s"):format(names, runs))
+			end
+		end
 	end)
 
 	it("doubt nobody else", function()

@@ -119,4 +119,12 @@ function invariants.reports_split_brain(trial, node)
 	end
 end
 
+---(waits) Checks that `status` on a node does not report lost WAL entries.
+---@param trial AdoptionTrial
+---@param node AdoptionNode
+function invariants.blames_no_wal(trial, node)
+	local _, output = trial:command(node, "status")
+	if output:find "WAL ends" then trial:fail("reason", "`status` on %s blames an intact WAL:\n%s", node.name, output) end
+end
+
 return invariants

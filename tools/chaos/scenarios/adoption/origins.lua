@@ -1,4 +1,4 @@
--- The steps that decide how nodes begin. `empty`, `handbuilt` and `packaged` end with a supervised cluster.
+-- The steps that decide how nodes begin. All but `neighbour` end with a supervised cluster.
 -- SPDX-License-Identifier: MIT
 local client = require "tools.chaos.client"
 local etcd = require "core.etcd"
@@ -96,6 +96,31 @@ function origins.packaged(trial, nodes, variant)
 	trial.fleet:stop(discarded)
 	for _, node in ipairs(discarded) do assert(os.rename(node.data .. "/member", node.dir .. "/member.discarded")) end
 	if variant ~= "supervised" then switch_to_supervisor(trial, kept) end
+	trial:set_members(nodes)
+end
+
+---The second node's packaged etcd grows into a cluster that the third leads. The first node's is overlooked. It has the
+---second one's IDs and more entries, which must not pass for a loss in the cluster. Its data is then discarded.
+function origins.overlooked(trial, nodes)
+	local stray, first, leader, members = nodes[1], nodes[2], nodes[3], { table.unpack(nodes, 2) }
+	trial:set_list({ stray }, nodes)
+	trial:set_list(members, members)
+	for _, node in ipairs { stray, first } do start_etcd(trial, node, {}) end
+	for _ = 1, 500 do trial.acknowledged[write_through(trial, stray)] = nil end
+	write_through(trial, first)
+	switch_to_supervisor(trial, first)
+	trial:set_members(members)
+	invariants.formed(trial, members)
+	trial:expect("formation", leader.name .. " leads", function()
+		return client.call(first, "maintenance/transfer-leadership", { targetID = trial:member(first, leader).ID })
+	end)
+	invariants.reports_split_brain(trial, stray)
+	for _, node in ipairs { first, stray } do
+		invariants.blames_no_wal(trial, stray)
+		trial.fleet:stop(node)
+	end
+	invariants.blames_no_wal(trial, stray)
+	assert(os.rename(stray.data .. "/member", stray.dir .. "/member.discarded"))
 	trial:set_members(nodes)
 end
 
