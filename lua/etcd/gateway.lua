@@ -29,6 +29,13 @@ end
 
 gateway.said = login.said
 
+---Returns whether a request that failed with this code was certainly not sent, so that another member may be asked.
+---@param code Code?
+---@return boolean
+function gateway.unsent(code)
+	return code == "refused" or code == "dns"
+end
+
 local function send(via, o, headers)
 	local token, body = via.login and via.login.token, type(o.body) == "function" and o.body() or o.body
 	headers = headers or {}
@@ -66,7 +73,7 @@ function gateway.request(via, endpoint, o)
 	return send(via, o)
 end
 
--- (waits) A call of the gateway, such as "/kv/range": of the first endpoint that does not refuse connections.
+-- (waits) A call of the gateway, such as "/kv/range": of the first endpoint to which it can be sent.
 ---@param via Via
 ---@param path string
 ---@param body table|fun(): table  a function is called for each attempt
@@ -86,7 +93,7 @@ function gateway.call(via, path, body, options)
 			local denied = response.status == 401 or response.status == 403
 			return nil, ("the etcd request to %s failed with HTTP status %d: %s")
 				:format(url, response.status, gateway.said(response)), denied and "auth" or "http", response.status
-		elseif code ~= "refused" then
+		elseif not gateway.unsent(code) then
 			return nil, why, code, status
 		end
 	end

@@ -127,7 +127,7 @@ end
 -- (waits) Make the change that the permit holds.
 -- via: a Via, see gateway.lua
 -- -> true, member id | nil, message, code; nothing is retried, but where a member certainly proposed nothing, since it
--- refused the connection or sees too few of the others, the next one is asked.
+-- never got the request or sees too few of the others, the next one is asked.
 function members.change(permit, action, via)
 	local allowed = permit:take(action)
 	if action == "leave" or action == "retire" then action = "remove" end -- only the gate judges them by other rules
@@ -151,7 +151,7 @@ function members.change(permit, action, via)
 			done, why, code, elsewhere = refusal(action, url, response)
 			if done then return true, allowed.member_id end
 			if not elsewhere then return nil, why, code end
-		elseif code ~= "refused" then
+		elseif not gateway.unsent(code) then
 			return nil, why, code
 		end
 	end

@@ -77,9 +77,10 @@ describe("gateway.call", function()
 		assert.equal(3, attempts)
 	end)
 
-	it("takes the first answer, and passes over who refuses connections only", function()
-		local _, answer = call({ nil, "refused", "refused" }, { { status = 200, body = '{"count":"1"}' } })
-		assert.same({ count = "1" }, answer)
+	it("takes the first answer, and passes over only who refuses connections or has no address", function()
+		for _, unsent in ipairs { "refused", "dns" } do
+			assert.same({ count = "1" }, (select(2, call({ nil, "no", unsent }, { { status = 200, body = '{"count":"1"}' } }))))
+		end
 		local _, none, why, code = call { nil, "silence", "timeout" }
 		assert.same({ nil, "silence", "timeout" }, { none, why, code })
 		_, none, why, code = call({ nil, "r", "refused" }, { nil, "r", "refused" })

@@ -187,7 +187,8 @@ describe("members.change", function()
 			return answer, "no answer", code
 		end }
 		local alone = fresh("etcd.members", { ["etcd.gateway"] = fresh("etcd.gateway", { ["core.http"] = http }) })
-		for _, case in ipairs { { "refused", { "http://a", "http://b" } }, { "timeout", { "http://a" } }, { "unreachable", { "http://a" } } } do
+		for _, case in ipairs { { "refused", { "http://a", "http://b" } }, { "dns", { "http://a", "http://b" } },
+			{ "timeout", { "http://a" } }, { "unreachable", { "http://a" } } } do
 			asked, code = {}, case[1]
 			local permit = { take = function() return { member_id = "255" } end }
 			local ok, _, got = alone.change(permit, "remove", { api = "/v3", endpoints = { "http://a", "http://b" } })
