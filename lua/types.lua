@@ -424,7 +424,7 @@
 
 ---@class Seat: Lease          the coordinator election, see etcd/election.lua
 ---@field offer Lease          the key of a node that offers to take over
----@field wants_offer boolean? the coordinator cannot use the backup store
+---@field lost "store"|"list"|nil  the coordinator cannot use the backup store, or get the instance list
 ---@field intent string        the key of the intent record, in base64
 ---@field holder string?       name of the machine that was seen to have it
 ---@field backup LastBackup?   the newest that this node knows of

@@ -1,6 +1,6 @@
 -- election.lua - the coordinator's keys. The leased key "keeper" names the coordinator and the last backup. The key
 -- "change" records the membership change that a coordinator is about to make, and outlives its lease. A node that
--- could replace a coordinator that has lost the backup store holds the leased key "keeper-offer".
+-- could replace a coordinator that has lost the backup store or the instance list holds the leased key "keeper-offer".
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
 local gateway = require "etcd.gateway"
@@ -46,7 +46,7 @@ function election.look(seat, via)
 	local value, message, code = lease.read(via, seat.key)
 	if value == nil then return nil, message, code end
 	seat.holder = value and (type(value.name) == "string" and value.name or "unknown") or nil
-	seat.wants_offer = value and value.store_lost == true
+	seat.lost = value and (value.store_lost == true and "store" or value.list_lost == true and "list") or nil
 	election.learn(seat, value and value.backup)
 	return true, seat.holder
 end
@@ -57,7 +57,7 @@ end
 ---@return boolean?, string?, Code?
 function election.take(seat, via)
 	local won, message, code = lease.take(seat, via, { name = seat.name, backup = seat.backup })
-	if won then seat.holder, seat.wants_offer = seat.name, false end
+	if won then seat.holder, seat.lost = seat.name, nil end
 	return won, message, code
 end
 
@@ -70,7 +70,8 @@ function election.resign(seat, via)
 end
 
 local function value_of(seat)
-	return { name = seat.name, backup = seat.backup, store_lost = seat.wants_offer or nil }
+	return { name = seat.name, backup = seat.backup, store_lost = seat.lost == "store" or nil,
+		list_lost = seat.lost == "list" or nil }
 end
 
 ---Publishes the last backup. Returns false if this node is not the coordinator. (waits)
@@ -88,12 +89,13 @@ end
 ---Asks the other nodes for an offer, or withdraws that. Returns false if this node is not the coordinator. (waits)
 ---@param seat Seat
 ---@param via Via
----@param wanted boolean
+---@param lost "store"|"list"|nil  what a replacement must have
 ---@return boolean?, string?, Code?
-function election.invite(seat, via, wanted)
-	seat.wants_offer = wanted
+function election.invite(seat, via, lost)
+	local before = seat.lost
+	seat.lost = lost
 	local ok, message, code = lease.write(seat, via, seat.key, value_of(seat))
-	if not ok then seat.wants_offer = not wanted end
+	if not ok then seat.lost = before end
 	return ok, message, code
 end
 

@@ -1,7 +1,8 @@
 -- coordinator.lua - elects the one supervisor that performs cluster maintenance, normally the etcd leader's.
 --
--- A coordinator resigns if its member has no quorum. If it cannot use the backup store, it resigns only once another
--- node has tested the store and offers to take over, so the role stays where it is while no node has the store.
+-- A coordinator resigns if its member has no quorum. If it cannot use the backup store or get the instance list, it
+-- resigns only once a node that can offers to take over, so the role stays where it is during an outage of either.
+-- Backups come first: a node that cannot use its store never offers.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
@@ -25,6 +26,7 @@ local token_record = require "etcd.token_record"
 ---@field private leader Id?  the etcd leader when this node acquired the lease
 ---@field private free_since number?  when the lease was first seen to be free, on the monotonic clock
 ---@field private unhealthy_since number?  likewise, of the local member
+---@field private unlisted_since number?  likewise, since when the passes have had no instance list
 ---@field private recorded string?  the lease ID and the digest of the last token record
 ---@field private store StoreAccess
 ---@field private suspected boolean?  a job has had trouble with the store since the last test
@@ -83,7 +85,7 @@ function coordinator:watch_store()
 	return setmetatable({}, { __close = function() timer:cancel() end })
 end
 
----Invites offers while this node cannot use the store. Returns the name of a node that can.
+---Invites offers while this node lacks the store or the instance list. Returns the name of a node that offers.
 ---@private
 function coordinator:find_replacement(via, cluster)
 	local seat, backup = self.seat, self.services.policy.backup
@@ -92,8 +94,9 @@ function coordinator:find_replacement(via, cluster)
 	if backup and testable and due and self.store:refresh(backup.to, seat.seconds) then
 		self.suspected = false
 	end
-	local lost = testable and self.store.failure and true or false
-	if lost ~= (seat.wants_offer or false) and not cluster.alarms[1] then election.invite(seat, via, lost) end
+	local unlisted = cluster.members[2] and self.unlisted_since and task.now() - self.unlisted_since >= seat.seconds / 3
+	local lost = testable and self.store.failure and "store" or unlisted and "list" or nil
+	if lost ~= seat.lost and not cluster.alarms[1] then election.invite(seat, via, lost) end
 	local name = lost and election.offered(seat, via)
 	return name ~= seat.name and name or nil
 end
@@ -107,16 +110,17 @@ function coordinator:reason_to_resign(f, via)
 		return "the local etcd has no quorum, so it receives no writes"
 	end
 	local replacement = self:find_replacement(via, cluster)
-	return replacement and ("%s can reach the backup store, and this node cannot (%s)"):format(replacement,
-		self.store.failure)
+	return replacement and ("%s can reach the %s, and this node cannot (%s)"):format(replacement,
+		self.store.failure and "backup store" or "provider", self.store.failure or f.inventory_why)
 end
 
 ---@private
-function coordinator:offer_to_replace(via)
+function coordinator:offer_to_replace(f, via)
 	local seat, backup = self.seat, self.services.policy.backup
-	if not backup or election.offered(seat, via) then return end
-	self.store:refresh(backup.to, seat.seconds)
-	if self.store:confirmed(seat.seconds) then election.offer(seat, via) end
+	local has_it = seat.lost == "store" and backup or seat.lost == "list" and f.inventory
+	if not has_it or election.offered(seat, via) then return end
+	if backup then self.store:refresh(backup.to, seat.seconds) end
+	if not backup or self.store:confirmed(seat.seconds) then election.offer(seat, via) end
 end
 
 ---A failure is left for the next renewal of the lease.
@@ -136,6 +140,7 @@ function coordinator:update_lease(f)
 	local via, is_leader = gateway.via(self.services.run, cluster), cluster.leader == f.me.running.member_id
 	seat.name = f.me.name or ""
 	self.unhealthy_since = not supervised.healthy(f) and (self.unhealthy_since or task.now()) or nil
+	self.unlisted_since = not f.inventory and (self.unlisted_since or task.now()) or nil
 	if seat.id then
 		local reason = self:reason_to_resign(f, via)
 		if not reason then return seat.id ~= nil and election.renew(seat, via) end
@@ -151,7 +156,7 @@ function coordinator:update_lease(f)
 		holder = nil
 	end
 	if holder then self.free_since = nil end
-	if holder and eligible and seat.wants_offer then self:offer_to_replace(via) end
+	if holder and eligible then self:offer_to_replace(f, via) end
 	if holder or not eligible then return true end
 	local offered = election.offered(seat, via)
 	if offered ~= seat.name and (offered or not self:may_acquire(is_leader)) then return true end

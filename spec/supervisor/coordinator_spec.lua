@@ -29,7 +29,7 @@ describe("the coordinator lease", function()
 				new = require "etcd.election".new, look = request(type), renew = request(type),
 				take = request(function(seat) etcd.holder, seat.id = seat.name, "1" end),
 				leave = request(function(seat) etcd.holder, seat.id = not seat.id and etcd.holder or nil, nil end),
-				invite = function(seat, _, wanted) seat.wants_offer = wanted end,
+				invite = function(seat, _, lost) seat.lost = lost end,
 				offer = function(seat) etcd.offer = seat.name end, offered = function() return etcd.offer end,
 				resign = request(function() etcd.holder = nil end),
 			},
@@ -113,7 +113,7 @@ describe("the coordinator lease", function()
 		elect()
 		assert.same({ "a" }, { (elect()), etcd.store_tests })
 		coordinator:suspect_store()
-		assert.same({ "a", true }, { (elect()), coordinator.seat.wants_offer })
+		assert.same({ "a", "store" }, { (elect()), coordinator.seat.lost })
 		etcd.offer = "c"
 		assert.matches("no longer the coordinator.*c can reach the backup store.*timed out", (select(2, elect())))
 		assert.is_nil((elect()))
@@ -133,17 +133,40 @@ describe("the coordinator lease", function()
 		coordinator:suspect_store()
 		elect()
 		etcd.store_error, etcd.offer = nil, "c"
-		assert.same({ "a", false }, { (elect()), coordinator.seat.wants_offer })
+		assert.same({ "a" }, { (elect()), coordinator.seat.lost })
 	end)
 
 	it("is asked for by a follower's node only if that can use the store, and is then taken at once", function()
 		services.policy.backup, etcd.store_error = { to = {} }, "timed out"
-		f.cluster.leader, etcd.holder, coordinator.seat.wants_offer = build.id "c", "c", true
+		f.cluster.leader, etcd.holder, coordinator.seat.lost, f.inventory = build.id "c", "c", "store", nil
 		assert.same({ "c" }, { (elect()), etcd.offer })
 		etcd.store_error = nil
 		assert.same({ "c", "a" }, { (elect()), etcd.offer })
 		etcd.holder = nil
 		assert.equal("a", (elect()))
+	end)
+
+	it("moves from a node whose discovery keeps failing only to one that offers to take over", function()
+		f.inventory, f.inventory_why = nil, "denied"
+		elect()
+		now, etcd.offer = 9, "c"
+		assert.same({ "a" }, { (elect()), coordinator.seat.lost })
+		now, etcd.offer = 10, nil
+		assert.same({ "a", "list" }, { (elect()), coordinator.seat.lost })
+		etcd.offer = "c"
+		assert.matches("no longer the coordinator.*c can reach the provider.*denied", (select(2, elect())))
+		assert.is_nil((elect()))
+	end)
+
+	it("is asked for in place of such a node only with an instance list, and with the store if there is one", function()
+		local list = f.inventory
+		local function offer(inventory, backup, store_error)
+			f.cluster.leader, etcd.holder, coordinator.seat.lost, etcd.offer = build.id "c", "c", "list", nil
+			f.inventory, services.policy.backup, etcd.store_error = inventory, backup, store_error
+			elect()
+			return etcd.offer or false
+		end
+		assert.same({ false, "a", false, "a" }, { offer(), offer(list), offer(list, { to = {} }, "denied"), offer(list, { to = {} }) })
 	end)
 
 	it("warns once, from the second failure on, since one may be a leader election", function()

@@ -51,7 +51,7 @@ end
 ---@private
 function fork:polls()
 	local coordinator = self.services.coordinator
-	return coordinator:held() or not coordinator.seat.holder or coordinator.seat.wants_offer == true
+	return coordinator:held() or not coordinator.seat.holder or coordinator.seat.lost == "store"
 end
 
 local function stored_fork(store, history, id)
