@@ -109,7 +109,7 @@ function missing_instances.advise(f, cluster, missing)
 end
 
 ---Returns the advice for voters that `is_surplus` accepts and that cannot retire. A deleted pod's etcd may go on voting
----for a while, but a majority of them cannot be evicted.
+---for a while. Only a supervisor that is still connected to it can see that, so a command may be unable to evict.
 ---@param f Facts
 ---@param cluster Cluster
 ---@param surplus Member[]
@@ -118,7 +118,8 @@ function missing_instances.advise_surplus(f, cluster, surplus)
 	local voters, noun = #clusters.voters(cluster), surplus[2] and "instances" or "instance"
 	local cause = ("a scale-down has removed the %s of %s"):format(noun, names(surplus))
 	if voters - #surplus < clusters.majority(voters) then
-		return ("%s, which quorum still needs. Set %s"):format(cause, raise(f, cluster, surplus))
+		return ("%s. Wait for the coordinator to evict %s. If the cluster loses quorum first, set %s")
+			:format(cause, surplus[2] and "them" or "it", raise(f, cluster, surplus))
 	end
 	return ("%s, so no replacement is needed. If no supervisor evicts %s, run %s")
 		:format(cause, surplus[2] and "them" or "it", evict_commands(surplus, ""))

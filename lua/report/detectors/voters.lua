@@ -48,7 +48,8 @@ local function advise_repair(s, down)
 	local may_be_lost = #tables.filter(down, responds) < #down
 	local steps = { unresolved[1] and advice.resolve(f, unresolved) }
 	if others[1] then
-		local start = stopped[1] and ("start the service on %s if it is stopped. Otherwise "):format(advice.names(stopped))
+		local start = stopped[1] and ("start the service on %s if it is stopped, or read its log if it keeps exiting. "
+			.. "Otherwise "):format(advice.names(stopped))
 		local text = others[2] and "%sfind out why %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes"
 			or "%sfind out why %s is unhealthy: run `etcd-bootstrap diagnose` on its node"
 		local unknown = s.diagnosing and not may_be_lost and "the cause is unknown here, so "
