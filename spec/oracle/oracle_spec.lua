@@ -52,7 +52,7 @@ describe("oracle", function()
 		assert.truthy(tally.by.remove > 10, "removals: " .. (tally.by.remove or 0))
 	end)
 
-	it("lets a stopped member be removed that was scaled away", function()
+	it("lets a member be removed that was scaled away", function()
 		local tally = oracle.run { "shrunk" }
 		assert.is_nil(tally.loss)
 		assert.truthy((tally.by.remove or 0) > 10, "removals: " .. (tally.by.remove or 0))

@@ -62,6 +62,7 @@ local SHRUNK_LISTS <const> = {
 }
 
 ---Visits clusters that were scaled down to every size, with every set of stopped voters, as seen by the first member.
+---Every second surplus instance is no longer listed, whether or not it runs.
 ---@param visit fun(world: table)
 function resize.shrunk_worlds(visit)
 	local function visit_lists(n, size, stopped)
@@ -71,7 +72,7 @@ function resize.shrunk_worlds(visit)
 			local runs = stopped >> (i - 1) & 1 == 0
 			truth.machine(world, name, { state = i > size and "leaving" or "live", surplus = i > size,
 				proc = runs and "running" or "stopped", disk = truth.data(c, name, { w = true }) })
-			states[name] = i <= size and "live" or (runs or i % 2 == 0) and "leaving" or nil
+			states[name] = i <= size and "live" or (i + stopped // 2) % 2 == 0 and "leaving" or nil
 			all[i] = tostring(c.members[i].id)
 			beyond[#beyond + 1] = i > size and all[i] or nil
 		end

@@ -197,7 +197,7 @@ function act.remove(world, me, allowed)
 		local intact = owner.disk.cluster == c.id and owner.disk.member == member.id
 		local mine = owner == me and (not intact or member.learner)
 		local unused = member.learner and not member.started and not intact
-		local dropped = owner.surplus and owner.proc ~= "running"
+		local dropped = owner.surplus
 		if alive(owner) and not mine and not unused and not dropped then
 			return ("member %x was removed, and its machine %s lives"):format(member.id, member.owner)
 		end

@@ -1,8 +1,8 @@
 -- The option `scale_down` of kubernetes.endpoints on random StatefulSets. SEED=N repeats one case.
 --
 -- Invariant: a pod's member is removed only if the pod's StatefulSet has at least one replica, and the pod's ordinal
--- lies beyond them. That holds for a retirement, for `leave --if-surplus` and for the eviction of a pod that is down,
--- whichever pods are terminating.
+-- lies beyond them. That holds for a retirement, for `leave --if-surplus` and for the eviction of a pod that is down or
+-- was deleted by force, whichever pods are terminating.
 -- SPDX-License-Identifier: MIT
 local clouds = require "spec.providers.clouds"
 local json = require "core.json"
@@ -121,14 +121,56 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 			local plan, evictable = steady.decide(f), {}
 			for id, pod in pairs(pod_of) do
 				evictable[id] = pod.down and pod.namespace == "db" and is_beyond(cluster, pod) or nil
-				assert.equal(evictable[id] == true, testing.judge(f, { action = "remove", member = id, reason = "a test" }) == true,
-					("SEED=%d, pod %s"):format(seed, pod.name))
+				local permitted = testing.judge(f, { action = "remove", member = id, reason = "a test" }) == true
+				if pod.down or pod.namespace ~= "db" or not is_beyond(cluster, pod) then
+					assert.equal(evictable[id] == true, permitted, ("SEED=%d, pod %s"):format(seed, pod.name))
+				end
 			end
 			assert.equal(next(evictable) ~= nil, plan.action == "remove", "SEED=" .. seed)
 			assert.is_true(plan.action ~= "remove" or evictable[plan.member], "SEED=" .. seed)
 			removals = removals + (plan.action == "remove" and 1 or 0)
 		end
 		assert.is_true(SEED ~= nil or removals > SEEDS / 15, removals)
+	end)
+
+	it("evicts the members of surplus pods that were deleted by force and still vote, one by one, with quorum", function()
+		local running = 0
+		for seed = SEED or 1, SEED or SEEDS do
+			math.randomseed(seed)
+			local set, pods, down = { name = "etcd", replicas = math.random(4) }, {}, 0
+			local count = math.random(set.replicas, 7)
+			for i = 1, count do
+				local pod = { name = "etcd-" .. i - 1, address = "10.99.0." .. i, word = "ready", stays = i <= set.replicas }
+				pod.down = not pod.stays and down < (count - 1) // 2 and math.random(3) == 1
+				pods[i], down = pod, down + (pod.down and 1 or 0)
+			end
+			serve(s, { sets = { set }, pods = { table.unpack(pods, 1, set.replicas) } })
+			while true do
+				local given = { me = "etcd-0", members = {}, machines = {}, answers = {}, list = { gone = "unknown" },
+					supervised = true, keeps = true, disk = "member", desired = set.replicas }
+				for i, pod in ipairs(pods) do
+					given.members[i], given.answers[pod.name] = pod.name, pod.down and "unknown" or "quorum"
+					given.machines[pod.name] = pod.stays and "live" or "gone"
+				end
+				local f, missing = testing.facts(given), {}
+				for i, member in ipairs(f.cluster.members) do
+					missing[i] = { id = member.id, name = member.name,
+						peer_urls = { ("http://%s.etcd.db.svc.cluster.local:2380"):format(member.name) } }
+				end
+				f.inventory.scaled_away = discover(s, { self = "etcd-0", scale_down = true }, missing).scaled_away
+				local plan = steady.decide(f)
+				if plan.action ~= "remove" then break end
+				local permitted, refusal = testing.judge(f, plan)
+				assert.is_true(permitted, ("SEED=%d: %s"):format(seed, refusal))
+				local removed = tables.find(pods, "name", tables.find(f.cluster.members, "id", plan.member).name)
+				assert.is_false(removed.stays, "SEED=" .. seed)
+				pods = tables.filter(pods, function(pod) return pod ~= removed end)
+				assert.is_true(#tables.filter(pods, function(pod) return not pod.down end) > #pods // 2, "SEED=" .. seed)
+				running = running + (removed.down and 0 or 1)
+			end
+			assert.equal(set.replicas, #pods, "SEED=" .. seed)
+		end
+		assert.is_true(SEED ~= nil or running > SEEDS / 2, running)
 	end)
 
 	it("does not advise terminating a scaled-away pod while the list is settling", function()

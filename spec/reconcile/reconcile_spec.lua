@@ -272,6 +272,14 @@ describe("turns.step", function()
 		assert.is_true(step(a_run(), f, { action = "leave", reason = "", member = build.id "a" }))
 	end)
 
+	it("takes the leadership from a member that it evicts, and prefers a new leader that is listed", function()
+		local f = joining { inventory = { instances = { { id = "b", state = "live" } } } }
+		f.probes.c = build.with(build.etcd("c", "quorum", build.members "abc"), { key = "c", applied = 99 })
+		f.probes.a.leader, f.probes.b.key = build.id "a", "b"
+		step(a_run(), f, { action = "remove", reason = "", member = build.id "a" })
+		assert.same({ { "save", "transfer", "change remove" }, build.id "b" }, { did, says.heir[2] })
+	end)
+
 	it("hands on no leadership that the leaver does not have, and none to nobody", function()
 		local f = joining()
 		for _, name in ipairs { "a", "b" } do f.probes[name].leader = build.id "b" end

@@ -7,6 +7,7 @@
  */
 #include "gate/seen.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
@@ -60,9 +61,17 @@ static bool is_listed(const struct view *v, const char *name, const struct texts
 	return *name && seen_named(v, name);
 }
 
+bool seen_scaled_away(const struct view *v, const struct member *m)
+{
+	char id[sizeof "18446744073709551615"];
+
+	snprintf(id, sizeof id, "%" PRIu64, m->id);
+	return seen_holds(&v->inventory.dropped, id);
+}
+
 bool seen_known(const struct view *v, const struct member *m)
 {
-	if (is_listed(v, m->name, &m->urls))
+	if (is_listed(v, m->name, &m->urls) || seen_scaled_away(v, m))
 		return true;
 	return !v->proposing && seen_answers(v, m) && is_listed(v, "", &m->urls);
 }

@@ -3,7 +3,6 @@
  */
 #include "gate/rules.h"
 
-#include <stdio.h>
 #include <string.h>
 
 /* A member may be this machine's own only if its name is not that of another machine that is
@@ -69,16 +68,6 @@ static bool idle_learner(const struct view *v, const struct member *m)
 	return false;
 }
 
-/* Such an instance is not dead, because the next scale-up brings it back with its data.  That is
- * harmless here: a removal commits only with quorum, and a removed member joins as a new one. */
-static bool scaled_away(const struct view *v, const struct member *m)
-{
-	char id[sizeof "18446744073709551615"];
-
-	snprintf(id, sizeof id, "%" PRIu64, m->id);
-	return seen_holds(&v->inventory.dropped, id);
-}
-
 /* Another member that advertises one of its peer URLs. */
 static const struct member *twin(const struct members *list, const struct member *m)
 {
@@ -121,7 +110,9 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 		    m->id, seen_name(m));
 	if (own_slot(v, m) || idle_learner(v, m))
 		return true;
-	if (scaled_away(v, m) && seen_silent(v, m))
+	/* Such an instance is not dead: it may run for a while, and the next scale-up brings it
+	 * back with its data.  That is harmless, since a removed member joins as a new one. */
+	if (seen_scaled_away(v, m))
 		return rule_current_list(v, why);
 	const char *alive = seen_member_alive(v, m);
 	if (alive && !v->inventory.given)

@@ -118,7 +118,9 @@ struct who {                           /* a member or a founder, whose machine i
 	const struct founders *others; /* of its founding; members: NULL, since all of u count */
 };
 
-/* Whether the provider's list has the member's machine, in any state. */
+/* Whether the provider says that a scale-down has removed the member's instance. */
+bool seen_scaled_away(const struct view *v, const struct member *m);
+/* Whether the provider's list has the member's machine, in any state or as scaled away. */
 bool seen_known(const struct view *v, const struct member *m);
 /* NULL when complete, else what is missing. */
 const char *seen_incomplete(const struct view *v);

@@ -31,11 +31,14 @@ end
 -- Returns nil to keep a member.  Otherwise returns why to evict it, the Unix time when that is due, and the
 -- unmatched instances that could still be this member.
 local function assess(f, settings, member)
-	if facts.responds(f, member) then return nil end
-	if is_scaled_away(f, member) then -- no grace period, since other surplus members may be waiting to retire
-		local why = ("%s is unreachable and its instance was scaled away"):format(plan.who(member))
+	local responds = facts.responds(f, member)
+	-- A running member retires by itself, but only while it is listed.  Others may be waiting: no grace period.
+	if is_scaled_away(f, member) and not (responds and member.instance) then
+		local why = ("%s is %s and its instance was scaled away"):format(plan.who(member),
+			responds and "no longer listed" or "unreachable")
 		return { why = why, due = f.now, unmatched = {} }
 	end
+	if responds then return nil end
 	local how, since = facts.dead(f, member)
 	local unmatched = how == "absent" and facts.unmatched(f, member) or {}
 	if never_started(f, member) and (not how or unmatched[1]) then
@@ -52,12 +55,16 @@ local function assess(f, settings, member)
 	}
 end
 
--- Unstarted learners go first: they block every join, and removing one cannot affect quorum.
-local function in_eviction_order(members)
-	local sorted = table.move(members, 1, #members, 1, {})
+-- Unstarted learners go first: they block every join, and removing one cannot affect quorum.  Healthy voters go last,
+-- because the other removals may need their votes.
+local function rank(f, member)
+	return member.learner and member.name == "" and 1 or facts.responds(f, member, "quorum") and 3 or 2
+end
+
+local function in_eviction_order(f)
+	local sorted = table.move(f.cluster.members, 1, #f.cluster.members, 1, {})
 	table.sort(sorted, function(a, b)
-		local a_first, b_first = a.learner and a.name == "", b.learner and b.name == ""
-		if a_first ~= b_first then return a_first end
+		if rank(f, a) ~= rank(f, b) then return rank(f, a) < rank(f, b) end
 		return a.id < b.id
 	end)
 	return sorted
@@ -82,7 +89,7 @@ end
 function eviction.evict(f, settings)
 	if not f.cluster or not settings.evict then return nil end
 	local not_due, blocked
-	for _, member in ipairs(in_eviction_order(f.cluster.members)) do
+	for _, member in ipairs(in_eviction_order(f)) do
 		local candidate = assess(f, settings, member)
 		if candidate and candidate.due < math.huge then
 			local reason = candidate.why

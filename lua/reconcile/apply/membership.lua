@@ -14,7 +14,6 @@ local steps = require "reconcile.apply.history"
 local membership = {}
 
 local REMOVES = { remove = true, leave = true, retire = true }
-local LEAVES = { leave = true, retire = true }
 local FAILED = {
 	add = "cannot join cluster %s", remove = "cannot remove member %s", promote = "cannot promote learner %s",
 	update = "cannot update the peer URL of member %s", leave = "cannot remove local member %s",
@@ -32,7 +31,7 @@ local REJOIN_DELAY = 2
 -- Where to ask for a change -> client URLs, the probe of the member that leaves | nil
 -- That one is asked last, since its etcd ends when it is no member any more.
 local function endpoints(f, plan)
-	local leaver = LEAVES[plan.action] and facts.answered({ id = plan.member }, f.probes, "quorum")
+	local leaver = REMOVES[plan.action] and facts.answered({ id = plan.member }, f.probes, "quorum")
 	local first, last = {}, {}
 	for _, url in ipairs(f.cluster.endpoints) do
 		table.insert(leaver and leaver.client_url == url and last or first, url)
@@ -40,18 +39,19 @@ local function endpoints(f, plan)
 	return table.move(last, 1, #last, #first + 1, first), leaver or nil
 end
 
-local function stays(f, probe)
+-- How likely an etcd is to stay.  An instance that is not listed may have been deleted.
+local function permanence(f, probe)
 	local instance = facts.instance(f.inventory, probe.key)
-	return not instance or instance.state ~= "leaving"
+	return not instance and 1 or instance.state == "leaving" and 0 or 2
 end
 
 local function better_heir(f, probe, heir)
-	if stays(f, probe) ~= stays(f, heir) then return stays(f, probe) end
+	if permanence(f, probe) ~= permanence(f, heir) then return permanence(f, probe) > permanence(f, heir) end
 	return (probe.applied or 0) > (heir.applied or 0)
 end
 
--- (waits) Transfers leadership to the most up-to-date voter, preferably one that is not leaving too.  Returns a message
--- if that fails.
+-- (waits) Transfers leadership to the most up-to-date voter, preferably one that is listed and not leaving.  Returns
+-- a message if that fails.
 local function transfer(f, leaver, via)
 	local heir
 	for _, probe in pairs(f.probes) do
@@ -104,7 +104,7 @@ function membership.change(run, turn)
 	local still_leads = leaver and leaver.leader == leaver.member_id and transfer(f, leaver, via)
 	-- Removing the leader costs an election.  A leave may have a deadline; a retirement can wait.
 	if still_leads and plan.action == "retire" then return steps.refused(run, still_leads, "quorum") end
-	if still_leads then log.warn(still_leads .. "; leaving the cluster anyway, which causes a leader election") end
+	if still_leads then log.warn(still_leads .. "; removing the member anyway, which causes a leader election") end
 	local done, member, code = members.change(turn.permit, plan.action, via)
 	if not done then
 		steps.note(run, plan, { ok = false, message = member })

@@ -167,11 +167,11 @@ function Namespace:verify(started)
 end
 
 ---Waits until the members are exactly these started voters, such as "etcd-0 etcd-1". Returns them as cluster.members does.
-function Namespace:await_members(started, names)
+function Namespace:await_members(started, names, seconds)
 	return self:wait(function()
 		local members, message = etcd.members(started.url, started.tls)
 		return members and members.names == names and members.waiting == 0 and members, message or members.names
-	end, 60, "the members are " .. names)
+	end, seconds or 60, "the members are " .. names)
 end
 
 -- Calls a function with the name and the log of every container, and of its previous run.

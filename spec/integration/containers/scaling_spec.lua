@@ -4,6 +4,7 @@
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local chart = require "spec.integration.containers.chart"
+local cluster = require "spec.integration.cluster"
 local kubernetes = require "spec.integration.containers.kubernetes"
 local world = require "spec.integration.world"
 
@@ -69,6 +70,31 @@ kubernetes.describe("scaling", function(it)
 		await_size(ns, writer, 3)
 		ns:verify(writer)
 		assert_no_hook_failed(ns)
+	end)
+
+	it("keeps quorum from five members to one, although the surplus pods are deleted by force, the leader among them", function(ns)
+		local release = chart.release(ns)
+		release:apply { replicaCount = 5 }
+		local writer = ns:writer "etcd"
+		local before = await_size(ns, writer, 5)
+		ns:wait(function()
+			for ordinal = 0, 3 do -- only the leader accepts this
+				local url = ("http://%s:2379"):format(ns:get("pods/etcd-" .. ordinal).status.podIP)
+				cluster.call(url, "/v3/maintenance/transfer-leadership", { targetID = before.by["etcd-4"].id })
+			end
+			return ns:get "pods/etcd-4/log":find "now the coordinator"
+		end, 90, "etcd-4 coordinates")
+		release:submit { replicaCount = 1 }
+		for ordinal = 1, 4 do
+			local command = ("kubectl exec etcd-%d -- sh -c 'grep -qs if.surplu[s] /proc/*/cmdline'"):format(ordinal)
+			ns:wait(function() return ns:try(command) == 0 end, 10, "the hook has begun")
+		end
+		ns:run "kubectl delete pod etcd-1 etcd-2 etcd-3 etcd-4 --grace-period=0 --force"
+		assert_kept(before, ns:await_members(writer, names(1), 180))
+		ns:verify(writer)
+		release:submit { replicaCount = 3 }
+		await_size(ns, writer, 3)
+		ns:verify(writer)
 	end)
 
 	it("removes no member while the pods may not list StatefulSets, names `replicas` as the cure, and starts no second cluster", function(ns)
