@@ -77,17 +77,6 @@ function known_members.stored(run, f)
 	return urls
 end
 
----Returns whether the local data has a member list without this member. While etcd runs, it is asked for that list.
----@param run Run
----@param f Facts
----@param id Id
----@return boolean
-function known_members.lacks(run, f, id)
-	local own = first_list(f, { clusters.probe_at(f, f.me.peer_urls[1]) })
-	local members = own and own.members or not f.data_dir.locked and database.members(run.place.database) or {}
-	return members[1] ~= nil and not clusters.find(members, id)
-end
-
 ---Returns the peer URL of this node's member if the local database lists no other member.
 ---@param run Run
 ---@param f Facts

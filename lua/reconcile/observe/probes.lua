@@ -6,10 +6,10 @@ local probing = require "standing.probing"
 local task = require "core.task"
 local facts = require "facts.clusters"
 local identity = require "facts.identity"
-local known_members = require "reconcile.observe.known_members"
 local private = require "util.private"
 local tables = require "util.tables"
 local later = require "util.lazy"
+local database = later "etcd.storage.database"
 local login = later "etcd.login"
 
 local probes = {}
@@ -225,10 +225,13 @@ local function is_twin(f, probe)
 	return probe.member_id == f.data_dir.member_id and probe.key ~= probe.peer_url and probe.key ~= f.me.id
 end
 
--- Returns whether an etcd and the local data list each other's members. A cluster that has grown from a twin lists the
--- local member's ID too.
-local function shares_log(run, f, probe)
-	return facts.find(probe.members or {}, f.data_dir.member_id) and not known_members.lacks(run, f, probe.member_id)
+-- Returns whether an etcd lists the local member. A cluster that has grown from a twin lists that ID too, but at another
+-- address, and beside no member that the local database knows.
+local function lists_local_member(run, f, probe)
+	local own = facts.find(probe.members or {}, f.data_dir.member_id)
+	return own ~= nil and (facts.at_my_address(own, f.me) or tables.any(probe.members, function(member)
+		return member ~= own and database.has_member(run.place.database, etcd.hex(member.id))
+	end))
 end
 
 -- The etcds of this data's cluster that say they work, and have applied less than this disk has -> Probe[]
@@ -241,7 +244,7 @@ local function behind(run, f, list)
 		if less and probe.verdict == "quorum" and probe.cluster_id == data.cluster_id and not is_twin(f, probe) then
 			all[#all + 1] = probe
 			if probe.member_id == data.member_id then mine[1] = probe end
-			led = led or probe.member_id == probe.leader and shares_log(run, f, probe)
+			led = led or probe.member_id == probe.leader and lists_local_member(run, f, probe)
 		end
 	end
 	return led and all or mine

@@ -14,9 +14,7 @@ describe("probes", function()
 			table.insert(asked, o)
 			return answers[#asked] or answers[#answers]
 		end }, { __index = etcd }),
-		["reconcile.observe.known_members"] = fresh("reconcile.observe.known_members", {
-			["etcd.storage.database"] = { members = function(database) return database end },
-		}),
+		["etcd.storage.database"] = { has_member = function(database, id) return database[id] == true end },
 		["core.task"] = setmetatable({
 			sleep = function(seconds) slept = slept + seconds end, now = function() return clock end,
 		}, { __index = task }),
@@ -286,21 +284,17 @@ describe("probes", function()
 		assert.same({ "quorum", 0 }, { f.probes["i-b"].verdict, #asked })
 	end)
 
-	it("judge a leader by this disk only if that lists it, wherever the local member is registered", function()
-		local members = build.members "abc"
-		members[1].peer_urls = build.member("b").peer_urls
-		local function leader()
-			return build.with(build.etcd("c", "quorum", members), { key = "i-c", applied = 20, leader = build.id "c" })
-		end
-		for names, verdict in pairs { abc = "no-quorum", a = "quorum", ab = "quorum", [""] = "no-quorum" } do
-			for _, runs in ipairs { true, false } do
-				local f = on_data(50)
-				answers[1], f.probes["i-c"], f.data_dir.locked = { leader() }, leader(), runs
-				f.probes["i-a"] = runs and build.with(mine(50), { members = build.members(names) }) or nil
-				run.place = { database = build.members(runs and "x" or names) }
-				probes.doubt(run, f)
-				assert.equal(verdict, f.probes["i-c"].verdict, ("%q, %s"):format(names, runs))
-			end
+	it("judge a leader by this disk if it lists the local member here, or another member of this disk", function()
+		for _, case in ipairs { { "x", "abc", "no-quorum" }, { "x", "abe", "no-quorum" }, { "a", "a", "no-quorum" },
+			{ "x", "a", "quorum" }, { "x", "ae", "quorum" } } do
+			local registered, stored, verdict = table.unpack(case)
+			local f, members = on_data(50), build.members "abc"
+			members[1].peer_urls, run.place = { build.url(registered) }, { database = {} }
+			for name in stored:gmatch "." do run.place.database[etcd.hex(build.id(name))] = true end
+			f.probes["i-c"] = build.with(build.etcd("c", "quorum", members), { key = "i-c", applied = 20, leader = build.id "c" })
+			answers[1] = { build.with({}, f.probes["i-c"]) }
+			probes.doubt(run, f)
+			assert.equal(verdict, f.probes["i-c"].verdict, table.concat(case, " "))
 		end
 	end)
 
