@@ -52,6 +52,12 @@ static struct {
 	bool initialized;
 } pools;
 
+static bool precedes_sending(CURLcode result)
+{
+	return result == CURLE_COULDNT_RESOLVE_HOST || result == CURLE_COULDNT_RESOLVE_PROXY ||
+	       result == CURLE_COULDNT_CONNECT || result == CURLE_ABORTED_BY_CALLBACK;
+}
+
 static void drain(struct pool *p)
 {
 	CURLMsg *m;
@@ -63,8 +69,7 @@ static void drain(struct pool *p)
 		curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, (char **)&t);
 		t->result = m->data.result;
 		/* Report the lost response, not the repetition that transfer.c has prevented. */
-		if (t->sent && t->reuse == REUSE_ONCE &&
-		    (t->result == CURLE_COULDNT_CONNECT || t->result == CURLE_ABORTED_BY_CALLBACK))
+		if (t->sent && t->reuse == REUSE_ONCE && precedes_sending(t->result))
 			t->result = CURLE_GOT_NOTHING;
 		/* libcurl accepts truncated headers */
 		if (t->result == CURLE_OK && !t->headed)

@@ -179,4 +179,22 @@ describe("names", function()
 		w:must_put("a", "k", "v")
 		w:must_get("c", "k", "v")
 	end)
+
+	it("a change that was sent is not repeated elsewhere if its connection breaks and the name is gone", function(w)
+		local listener, address = dofile "spec/core/listener.lua", w:address "a"
+		local _ <close> = setmetatable({}, { __close = listener.open(w.root, { { address = address, port = 8100, kind = "forgetful" } }) })
+		local script = w.root .. "/change.lua"
+		world.write(script, ([[
+			local http = require "core.http"
+			local _ <close> = http.hold()
+			assert(http.request { url = "http://a.test:8100", keep = true })
+			assert(io.open("/etc/hosts", "w")):close()
+			local permit = { take = function() return { member_id = "255" } end }
+			local via = { api = "/v3", endpoints = { "http://a.test:8100/die", "http://%s:8101" } }
+			print(select(3, require "etcd.members".change(permit, "remove", via)))
+		]]):format(address))
+		local argv = w:hosts("a", { address .. " a.test" })
+		local run = w:process("a", table.move({ world.binary, "lua", script }, 1, 3, #argv + 1, argv))
+		assert.same({ 0, "http\n" }, { run:exit(), run:stdout() }, run:log())
+	end)
 end)
