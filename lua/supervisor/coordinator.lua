@@ -2,7 +2,7 @@
 --
 -- A coordinator resigns if its member has no quorum. If it cannot use the backup store or get the instance list, it
 -- resigns only once a node that can offers to take over, so the role stays where it is during an outage of either.
--- Backups come first: a node that cannot use its store never offers.
+-- Backups come first: in a cluster that has any, a node offers only if it can use the store.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
@@ -120,7 +120,8 @@ function coordinator:offer_to_replace(f, via)
 	local has_it = seat.lost == "store" and backup or seat.lost == "list" and f.inventory
 	if not has_it or election.offered(seat, via) then return end
 	if backup then self.store:refresh(backup.to, seat.seconds) end
-	if not backup or self.store:confirmed(seat.seconds) then election.offer(seat, via) end
+	local keeps_backups = backup and self.store:confirmed(seat.seconds) or not backup and not seat.backup
+	if keeps_backups then election.offer(seat, via) end
 end
 
 ---A failure is left for the next renewal of the lease.

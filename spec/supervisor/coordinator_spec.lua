@@ -167,6 +167,8 @@ describe("the coordinator lease", function()
 			return etcd.offer or false
 		end
 		assert.same({ false, "a", false, "a" }, { offer(), offer(list), offer(list, { to = {} }, "denied"), offer(list, { to = {} }) })
+		coordinator.seat.backup = { taken = 1 } -- the key `backup` has yet to reach this node
+		assert.is_false(offer(list))
 	end)
 
 	it("warns once, from the second failure on, since one may be a leader election", function()
