@@ -38,7 +38,7 @@ function state_dir:adopt(store, message)
 		if code == "conflict" then
 			store:close()
 			return nil, ("another supervisor (etcd-bootstrap supervise) is already running with the state directory %s; "
-				.. "stop it first, or wait for it to end if it belongs to a deleted pod"):format(self.policy.state_dir)
+				.. "stop it first"):format(self.policy.state_dir)
 		end
 		if not lock then
 			log.warn(("%s. Without that lock, you must stop this service before you run `etcd-bootstrap leave` or "

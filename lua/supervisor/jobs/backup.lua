@@ -242,11 +242,15 @@ function backup:step(f)
 end
 
 ---Starts the backup that precedes a member's removal. Returns whether it is still running.
+---Another node's member that was scaled away gets none, since quorum may depend on pods that are about to stop.
 ---@param f Facts
 ---@param member Id
 ---@return boolean
 function backup:delays_removal(f, member)
 	if not self:wanted(f) or not self.services.policy.backup.before_change then return false end
+	if tables.contains(f.inventory and f.inventory.scaled_away, member) and member ~= f.data_dir.member_id then
+		return false
+	end
 	if self.removal_of ~= member then
 		self.removal_of = member
 		log.info(("taking a backup before removing member %s"):format(etcd.hex(member)))

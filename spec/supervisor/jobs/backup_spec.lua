@@ -238,6 +238,15 @@ describe("the backup job", function()
 		end)
 	end
 
+	it("does not delay the eviction of a member that was scaled away, but its retirement", function()
+		f.inventory, f.data_dir = { scaled_away = { "7", "8" } }, { member_id = "8" }
+		assert.is_false(job:delays_removal(f, "7"))
+		scratch.logged(function()
+			assert.is_true(job:delays_removal(f, "8"))
+			job:stop()
+		end)
+	end)
+
 	it("does not delay a removal with backup.before_change = false", function()
 		options.before_change = false
 		assert.is_false(job:delays_removal(f, "7"))
