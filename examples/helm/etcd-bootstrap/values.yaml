@@ -3,7 +3,7 @@
 # The number of members. 0 stops the cluster and keeps its members and data.
 replicaCount: 3
 
-# etcd may take 120 s to stop. A surplus pod has the rest of this time to remove its member.
+# etcd may take 120 s to stop. A surplus pod has the rest of this time, at least 120 s, to remove its member.
 terminationGracePeriodSeconds: 300
 
 image:

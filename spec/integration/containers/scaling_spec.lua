@@ -74,7 +74,7 @@ kubernetes.describe("scaling", function(it)
 
 	it("keeps quorum from five members to one, although the surplus pods are deleted by force, the leader among them", function(ns)
 		local release = chart.release(ns)
-		release:apply { replicaCount = 5 }
+		release:apply { replicaCount = 5, backup = { enabled = true } }
 		local writer = ns:writer "etcd"
 		local before = await_size(ns, writer, 5)
 		ns:wait(function()
@@ -129,7 +129,7 @@ kubernetes.describe("scaling", function(it)
 
 	it("removes a paused pod's member, and grows over the old claims after a restore", function(ns)
 		local release = chart.release(ns)
-		release:apply { backup = { enabled = true }, terminationGracePeriodSeconds = 180 }
+		release:apply { backup = { enabled = true }, terminationGracePeriodSeconds = 240 }
 		local writer = ns:writer "etcd"
 		release:exec("etcd-2", "etcd-bootstrap pause")
 		release:submit { replicaCount = 1 }

@@ -312,7 +312,7 @@ describe("the chart refuses", function()
 	for _, case in ipairs {
 		{ "replicas=5", "replicas" },
 		{ "replicaCount=-1", "replicaCount" },
-		{ "terminationGracePeriodSeconds=30", "terminationGracePeriodSeconds" },
+		{ "terminationGracePeriodSeconds=239", "terminationGracePeriodSeconds" },
 		{ "persistence.storageClassName=fast", "storageClassName" },
 		{ "persistence.size=8GB", "size" },
 		{ "backup.every=hourly", "every" },
