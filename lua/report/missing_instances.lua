@@ -118,8 +118,9 @@ function missing_instances.advise_surplus(f, cluster, surplus)
 	local voters, noun = #clusters.voters(cluster), surplus[2] and "instances" or "instance"
 	local cause = ("a scale-down has removed the %s of %s"):format(noun, names(surplus))
 	if voters - #surplus < clusters.majority(voters) then
-		return ("%s. Wait for the coordinator to evict %s. If the cluster loses quorum first, set %s")
-			:format(cause, surplus[2] and "them" or "it", raise(f, cluster, surplus))
+		local them = surplus[2] and "them" or "it"
+		return ("%s, which quorum still needs. If no supervisor has evicted %s two minutes after the scale-down, set %s")
+			:format(cause, them, raise(f, cluster, surplus))
 	end
 	return ("%s, so no replacement is needed. If no supervisor evicts %s, run %s")
 		:format(cause, surplus[2] and "them" or "it", evict_commands(surplus, ""))

@@ -276,7 +276,8 @@ local function claim_dir(dir, policy)
 	if lock then return lock end
 	if code == "conflict" then
 		why = ("another run is in progress on this node and holds %s/lock; wait for that run, or stop the "
-			.. "etcd-bootstrap service (under `supervise`, this also stops etcd)"):format(dir)
+			.. "etcd-bootstrap service (under `supervise`, this also stops etcd). If a pod of this name was deleted by force, "
+			.. "wait until its container has ended"):format(dir)
 	end
 	return nil, why, code
 end
