@@ -425,6 +425,7 @@
 ---@class Seat: Lease          the coordinator election, see etcd/election.lua
 ---@field offer Lease          the key of a node that offers to take over
 ---@field lost "store"|"list"|nil  the coordinator cannot use the backup store, or get the instance list
+---@field backs_up boolean?    with `lost`: the coordinator's policy has the key `backup`
 ---@field intent string        the key of the intent record, in base64
 ---@field holder string?       name of the machine that was seen to have it
 ---@field backup LastBackup?   the newest that this node knows of

@@ -47,6 +47,7 @@ function election.look(seat, via)
 	if value == nil then return nil, message, code end
 	seat.holder = value and (type(value.name) == "string" and value.name or "unknown") or nil
 	seat.lost = value and (value.store_lost == true and "store" or value.list_lost == true and "list") or nil
+	seat.backs_up = value and value.backs_up == true
 	election.learn(seat, value and value.backup)
 	return true, seat.holder
 end
@@ -71,7 +72,7 @@ end
 
 local function value_of(seat)
 	return { name = seat.name, backup = seat.backup, store_lost = seat.lost == "store" or nil,
-		list_lost = seat.lost == "list" or nil }
+		list_lost = seat.lost == "list" or nil, backs_up = seat.lost == "list" and seat.backs_up or nil }
 end
 
 ---Publishes the last backup. Returns false if this node is not the coordinator. (waits)
@@ -90,12 +91,14 @@ end
 ---@param seat Seat
 ---@param via Via
 ---@param lost "store"|"list"|nil  what a replacement must have
+---@param backs_up boolean  it must also take over the backups
 ---@return boolean?, string?, Code?
-function election.invite(seat, via, lost)
-	local before = seat.lost
-	seat.lost = lost
+function election.invite(seat, via, lost, backs_up)
+	if lost == seat.lost and (not lost or backs_up == seat.backs_up) then return true end
+	local was_lost, backed_up = seat.lost, seat.backs_up
+	seat.lost, seat.backs_up = lost, backs_up
 	local ok, message, code = lease.write(seat, via, seat.key, value_of(seat))
-	if not ok then seat.lost = before end
+	if not ok then seat.lost, seat.backs_up = was_lost, backed_up end
 	return ok, message, code
 end
 

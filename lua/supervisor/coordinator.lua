@@ -2,7 +2,7 @@
 --
 -- A coordinator resigns if its member has no quorum. If it cannot use the backup store or get the instance list, it
 -- resigns only once a node that can offers to take over, so the role stays where it is during an outage of either.
--- Backups come first: in a cluster that has any, a node offers only if it can use the store.
+-- Backups come first: a node that has a store, or would replace one that has, offers only if it can use it.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
@@ -96,7 +96,7 @@ function coordinator:find_replacement(via, cluster)
 	end
 	local unlisted = cluster.members[2] and self.unlisted_since and task.now() - self.unlisted_since >= seat.seconds / 3
 	local lost = testable and self.store.failure and "store" or unlisted and "list" or nil
-	if lost ~= seat.lost and not cluster.alarms[1] then election.invite(seat, via, lost) end
+	if not cluster.alarms[1] then election.invite(seat, via, lost, backup and true or false) end
 	local name = lost and election.offered(seat, via)
 	return name ~= seat.name and name or nil
 end
@@ -120,7 +120,7 @@ function coordinator:offer_to_replace(f, via)
 	local has_it = seat.lost == "store" and backup or seat.lost == "list" and f.inventory
 	if not has_it or election.offered(seat, via) then return end
 	if backup then self.store:refresh(backup.to, seat.seconds) end
-	local keeps_backups = backup and self.store:confirmed(seat.seconds) or not backup and not seat.backup
+	local keeps_backups = backup and self.store:confirmed(seat.seconds) or not backup and not seat.backs_up
 	if keeps_backups then election.offer(seat, via) end
 end
 

@@ -63,6 +63,21 @@ describe("the coordinator key", function()
 		assert.truthy(server.keys[seat.key])
 	end)
 
+	it("says what the coordinator has lost, and whether a replacement must make backups", function()
+		local server = etcd()
+		local election, keep = election_on(server), { lease = 30, prefix = "/p/" }
+		local own, other = election.new(keep), election.new(keep)
+		assert(election.take(own, {}))
+		for _, case in ipairs { { "list", true, true }, { "list", false, false }, { "store", true, false }, { nil, true, false } } do
+			assert(election.invite(own, {}, case[1], case[2]))
+			assert(election.look(other, {}))
+			assert.same({ case[1], case[3] }, { other.lost, other.backs_up })
+		end
+		server.down = true
+		assert.is_true(election.invite(own, {}, nil, true)) -- nothing has changed, so nothing is written
+		assert.same({}, { (election.invite(own, {}, "list", true)), own.lost })
+	end)
+
 	it("ignores a backup that is dated in the future", function()
 		local seat = { backup = { taken = 10 } }
 		require "etcd.election".learn(seat, { taken = os.time() + 7200 })

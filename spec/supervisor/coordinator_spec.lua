@@ -167,7 +167,9 @@ describe("the coordinator lease", function()
 			return etcd.offer or false
 		end
 		assert.same({ false, "a", false, "a" }, { offer(), offer(list), offer(list, { to = {} }, "denied"), offer(list, { to = {} }) })
-		coordinator.seat.backup = { taken = 1 } -- the key `backup` has yet to reach this node
+		coordinator.seat.backup = { taken = 1 } -- the key `backup` has been removed since
+		assert.equal("a", offer(list))
+		coordinator.seat.backs_up = true -- it has yet to reach this node
 		assert.is_false(offer(list))
 	end)
 
