@@ -225,8 +225,8 @@ local function is_twin(f, probe)
 	return probe.member_id == f.data_dir.member_id and probe.key ~= probe.peer_url and probe.key ~= f.me.id
 end
 
--- Returns whether an etcd lists the local member. A cluster that has grown from a twin lists that ID too, but at another
--- address, and beside no member that the local database knows.
+-- Returns whether an etcd lists the local member. A cluster that has grown from a twin lists that ID too, but at
+-- another address, and beside no member that the local database knows.
 local function lists_local_member(run, f, probe)
 	local own = facts.find(probe.members or {}, f.data_dir.member_id)
 	return own ~= nil and (facts.at_my_address(own, f.me) or tables.any(probe.members, function(member)
