@@ -121,10 +121,10 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 			local plan, evictable = steady.decide(f), {}
 			for id, pod in pairs(pod_of) do
 				evictable[id] = pod.down and pod.namespace == "db" and is_beyond(cluster, pod) or nil
-				local permitted = testing.judge(f, { action = "remove", member = id, reason = "a test" }) == true
-				if pod.down or pod.namespace ~= "db" or not is_beyond(cluster, pod) then
-					assert.equal(evictable[id] == true, permitted, ("SEED=%d, pod %s"):format(seed, pod.name))
-				end
+				local keeps_quorum = pod.down or #pods - down - 1 > (#pods - 1) // 2
+				assert.equal(pod.namespace == "db" and is_beyond(cluster, pod) and keeps_quorum,
+					testing.judge(f, { action = "remove", member = id, reason = "a test" }) == true,
+					("SEED=%d, pod %s"):format(seed, pod.name))
 			end
 			assert.equal(next(evictable) ~= nil, plan.action == "remove", "SEED=" .. seed)
 			assert.is_true(plan.action ~= "remove" or evictable[plan.member], "SEED=" .. seed)
