@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local discovery = require "reconcile.observe.discovery"
 local exit = require "reconcile.exit"
+local http = require "core.http"
 local log = require "core.log"
 local plans = require "sdk.plan"
 local reconcile = require "reconcile.reconcile"
@@ -17,6 +18,7 @@ local surplus_hook = {}
 local LAST_ATTEMPT = 30 -- seconds before the timeout at which the hook stops waiting for the supervisor
 local EXIT_TIMEOUT, POLL_INTERVAL = 20, 0.1 -- seconds
 local NO_RESPONSE = tables.set "timeout refused unreachable dns throttled http"
+local DISOWNED = tables.set "conflict auth" -- a pod that is deleted by force loses its listing and its credentials
 
 -- Returns the list, without the delay of probing etcd. A provider that does not respond has not said that this node
 -- stays, so it is tried again.
@@ -27,12 +29,30 @@ local function read_list(run)
 	end)
 end
 
+-- (waits) Returns whether this node is surplus, or nil if the provider does not say.
+local function confirm(run, f)
+	if f.inventory then return surplus.is(f.inventory, f.desired) end
+	return f.data_dir.state == "member" and discovery.is_scaled_away(run, f)
+end
+
+-- Returns a function of the facts, which says whether a node that its provider has disowned can stop.
+local function watch_disowned(run)
+	local since, is_surplus = task.now(), nil
+	return function(f)
+		if is_surplus == nil then is_surplus = confirm(run, f) end
+		if is_surplus ~= nil then return not is_surplus end
+		http.disconnect() -- an open connection would hide that a host name is gone
+		return not surplus.may_be_needed(f, task.now() - since)
+	end
+end
+
 -- Returns the exit status, or nil if this command must remove the member itself.
 local function await_retirement(policy, options, decide)
 	local run <close> = runs.command(policy, options)
 	local list, why, code = read_list(run)
 	if not list and NO_RESPONSE[code] then return exit.failed("the member is kept, because discovery failed: " .. why) end
-	if not list or not surplus.is(list, policy.size or list.desired) then
+	local can_stop = not list and DISOWNED[code] and watch_disowned(run)
+	if not can_stop and not (list and surplus.is(list, policy.size or list.desired)) then
 		log.info(list and surplus.STAYS or "the member is kept, because discovery failed: " .. why)
 		return exit.OK
 	end
@@ -40,6 +60,7 @@ local function await_retirement(policy, options, decide)
 	local done = false
 	function run.propose(f)
 		local plan = decide(f)
+		if plan.action ~= "standby" and can_stop and can_stop(f) then plan = plans.of("standby", surplus.STAYS) end
 		done = plan.action == "standby"
 		if done or plan.action == "wait" then return plan end
 		if f.resize and f.me.running and takeover.offered(policy.state_dir) then

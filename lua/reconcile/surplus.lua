@@ -6,8 +6,11 @@
 local clusters = require "facts.clusters"
 local leave = require "reconcile.leave"
 local plan = require "sdk.plan"
+local tables = require "util.tables"
 
 local surplus = {}
+
+local DNS_CACHE = 35 -- seconds; CoreDNS can return a deleted pod's address for 30
 
 surplus.STAYS = "the provider does not report this instance as surplus, so its member is kept"
 
@@ -26,6 +29,19 @@ end
 function surplus.is_removed(f)
 	local data = f.data_dir
 	return data.state == "member" and f.cluster ~= nil and not clusters.listed(f.cluster, data.member_id)
+end
+
+---Returns whether quorum may need a member whose provider has rejected its credentials, as after a forced deletion.
+---Other pods may have been deleted with this one, which shows only once their host names are gone. If all are gone, the
+---cluster is being uninstalled.
+---@param f Facts  probed over new connections
+---@param waited number  seconds since the rejection
+---@return boolean
+function surplus.may_be_needed(f, waited)
+	if waited >= DNS_CACHE and f.cluster and f.cluster.strong then return false end
+	return tables.any(f.probes, function(probe)
+		return probe.code ~= "dns" and not tables.contains(f.me.peer_urls, probe.peer_url)
+	end)
 end
 
 ---Returns the next step of a node that has been surplus. Only a list with a desired size shows that it no longer is.

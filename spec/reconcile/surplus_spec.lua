@@ -34,3 +34,24 @@ describe("a surplus node", function()
 		it(case[1], function() assert.equal(case[2], surplus.decide(case[3]).action) end)
 	end
 end)
+
+describe("a node whose credentials the provider rejects", function()
+	local function lacking_names(...)
+		local answers = { a = "quorum", b = "quorum", c = "quorum" }
+		for _, name in ipairs { ... } do answers[name] = "unknown" end
+		local f = facts_of("live", { answers = answers })
+		for _, name in ipairs { ... } do f.probes[name].code = "dns" end
+		return f
+	end
+
+	for _, case in ipairs {
+		{ "keeps running while a DNS cache can hide other deleted pods", true, 30, lacking_names() },
+		{ "stops after that if the others have quorum by themselves", false, 40, lacking_names() },
+		{ "keeps running beside another deleted pod", true, 100, lacking_names "b" },
+		{ "keeps running while the others do not respond", true, 100,
+			facts_of("live", { answers = { a = "unknown", b = "refused", c = "no-quorum" } }) },
+		{ "stops at once if no other member has a host name", false, 0, lacking_names("a", "b") },
+	} do
+		it(case[1], function() assert.equal(case[2], surplus.may_be_needed(case[4], case[3])) end)
+	end
+end)

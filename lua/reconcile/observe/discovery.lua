@@ -205,6 +205,19 @@ function machines.read_anywhere(run, timeout)
 	return list
 end
 
+---(waits) Returns whether the provider reports the local member as scaled away, which it can although it no longer
+---lists this node. Returns nil if it gives no list.
+---@param run Run
+---@param f Facts
+---@return boolean?
+function machines.is_scaled_away(run, f)
+	local own = { id = f.data_dir.member_id, name = f.me.name, peer_urls = f.me.peer_urls, client_urls = f.me.client_urls,
+		learner = false, started = true }
+	local ask = { missing = guarded.copy { own }, deadline = task.now() + machines.PATIENCE, part = true }
+	local list = tasks.within(machines.PATIENCE, call_provider, run, {}, ask)
+	return list and tables.contains(list.scaled_away, own.id)
+end
+
 ---Returns whether complete instance lists have lacked this node for `seconds`, or for the provider's lag if longer.
 ---@param run Run
 ---@param seconds number

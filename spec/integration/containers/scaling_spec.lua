@@ -33,6 +33,24 @@ local function assert_no_hook_failed(ns)
 	assert.equal("", ns:run "kubectl get events --field-selector reason=FailedPreStopHook -o custom-columns=:message --no-headers")
 end
 
+-- Returns values with which a pod's hook creates the file `delayed` on its volume, and starts once that is removed.
+local function delayed_hooks(ns)
+	ns:run("kubectl create configmap delay --from-file=etcd-bootstrap=/dev/stdin", [[#!/bin/sh
+		if [ "$1" = leave ]; then touch /data/delayed; fi
+		while [ "$1" = leave ] && [ -e /data/delayed ]; do sleep 0.1; done
+		exec /usr/local/bin/etcd-bootstrap "$@"]])
+	return { extraVolumes = { { name = "delay", configMap = { name = "delay", defaultMode = tonumber("555", 8) } } },
+		extraVolumeMounts = { { name = "delay", mountPath = "/usr/local/sbin" } } }
+end
+
+local function force_before_hooks(ns, pods)
+	local files = {}
+	for pod in pods:gmatch "%S+" do files[pod] = ns:volume("data-" .. pod) .. "/delayed" end
+	for pod, file in pairs(files) do ns:wait(function() return world.read(file) end, 30, "the hook of " .. pod .. " is due") end
+	ns:run("kubectl delete pod --grace-period=0 --force " .. pods)
+	for _, file in pairs(files) do assert(os.remove(file)) end
+end
+
 kubernetes.describe("scaling", function(it)
 	it("takes the chart from five members to three, to one, back over the old claims, and through zero", function(ns)
 		local release = chart.release(ns)
@@ -82,7 +100,7 @@ kubernetes.describe("scaling", function(it)
 				local url = ("http://%s:2379"):format(ns:get("pods/etcd-" .. ordinal).status.podIP)
 				cluster.call(url, "/v3/maintenance/transfer-leadership", { targetID = before.by["etcd-4"].id })
 			end
-			return ns:get "pods/etcd-4/log":find "now the coordinator"
+			return ns:get "pods/etcd-4/log":match "^.*node is ([^\n]*) the coordinator" == "now"
 		end, 90, "etcd-4 coordinates")
 		release:submit { replicaCount = 1 }
 		for ordinal = 1, 4 do
@@ -94,6 +112,23 @@ kubernetes.describe("scaling", function(it)
 		ns:verify(writer)
 		release:submit { replicaCount = 3 }
 		await_size(ns, writer, 3)
+		ns:verify(writer)
+	end)
+
+	it("keeps only surplus pods running, if pods are deleted by force before their hooks have read the list", function(ns)
+		local release = chart.release(ns)
+		release:apply(delayed_hooks(ns))
+		local writer = ns:writer "etcd"
+		local before, old = await_size(ns, writer, 3), ns:get "pods/etcd-1"
+		assert(ns:request("DELETE", "pods/etcd-1"))
+		force_before_hooks(ns, "etcd-1")
+		local restarts = ns:await_pod("etcd-1", old).status.containerStatuses[1].restartCount
+		assert.is_true(restarts < 4, "the old container kept the state lock through " .. restarts .. " restarts")
+		assert.equal(before.ids, await_size(ns, writer, 3).ids)
+
+		release:submit { replicaCount = 1 }
+		force_before_hooks(ns, "etcd-1 etcd-2")
+		assert_kept(before, ns:await_members(writer, names(1), 180))
 		ns:verify(writer)
 	end)
 

@@ -1,6 +1,7 @@
 -- `leave --if-surplus` on real etcd. As under a kubelet, a node is stopped as soon as that command has ended.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
+local busted = require "busted"
 local kept = require "spec.integration.kept"
 local resizing = require "spec.integration.resizing"
 local task = require "util.task"
@@ -81,5 +82,65 @@ describe("leave --if-surplus", function()
 		resizing.start(w, "a")
 		w:converge "a b c"
 		assert.equal(members, w:members "a".ids)
+	end)
+end)
+
+describe("leave --if-surplus on a pod that was deleted by force", function()
+	local BY_NAME = { address = 'function(instance) return instance.id .. ".test" end' }
+	local REJECTED = 'function() return nil, "status 401", "auth" end'
+	local UNLISTED = [[function(ask)
+		if not ask.part then return nil, "this pod is not listed", "conflict" end
+		local list = { self = false, instances = { { id = "a", address = "127.0.0.1" } }, complete = true, scaled_away = {} }
+		for _, member in ipairs(ask.missing) do
+			if member.peer_urls[1] == "http://%s.test:2380" then table.insert(list.scaled_away, member.id) end
+		end
+		return list
+	end]]
+
+	local function hosts(w, names)
+		local lines = {}
+		for name in names:gmatch "%S+" do table.insert(lines, ("%s %s.test"):format(w:address(name), name)) end
+		return lines
+	end
+
+	-- Returns a function that starts c's hook with a provider, and with the host names that still resolve.
+	local function bootstrap(w)
+		local everyone = w:hosts("x", hosts(w, "a b c")) or busted.pending "no mount namespaces"
+		resizing.list(w, 3, "a b c")
+		for name in ("a b c"):gmatch "%S+" do
+			w:boot(name, { verb = "supervise", wrap = everyone, etcd = BY_NAME, policy = resizing.keys(w, name) })
+		end
+		w:converge "a b c"
+		return function(discover, names)
+			local keys = resizing.keys(w, "c")
+			keys.discover = discover
+			return w:beside("c", "leave", { "--if-surplus", wrap = w:hosts("c", hosts(w, names)), etcd = BY_NAME, policy = keys })
+		end
+	end
+
+	local function assert_waits_for_removal(w, hook)
+		hook:says("wait: ", 10)
+		resizing.list(w, 2, "a b", "c", true)
+		assert.equal(0, hook:exit(60), hook:log())
+		assert.matches("not a member of cluster", hook:log())
+		assert.equal("a b", w:members "a".names)
+	end
+
+	world.it("waits only if the provider, which no longer lists the pod, reports its member as scaled away", function(w)
+		local start_hook = bootstrap(w)
+		local staying = start_hook(UNLISTED:format "b", "a c")
+		assert.equal(0, staying:exit(30), staying:log())
+		assert.not_matches("wait: ", staying:log())
+		assert_waits_for_removal(w, start_hook(UNLISTED:format "c", "a c"))
+	end)
+
+	world.it("waits without a list, but only as long as another member has a host name", function(w)
+		local start_hook = bootstrap(w)
+		local uninstalled = start_hook(REJECTED, "a c")
+		uninstalled:says("wait: ", 10)
+		assert(io.open(w:machine "c".dir .. "/hosts", "w")):close() -- in place, because the file is mounted
+		assert.equal(0, uninstalled:exit(30), uninstalled:log())
+		assert.equal("a b c", w:members "a".names)
+		assert_waits_for_removal(w, start_hook(REJECTED, "a c"))
 	end)
 end)
