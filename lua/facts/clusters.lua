@@ -74,7 +74,7 @@ function facts.track(memory, inventory, began, ended)
 		memory.fingerprint, memory.since = print, ended
 	end
 	inventory.read = began
-	inventory.same_since = inventory.lag == 0 and began or memory.since
+	inventory.same_since = inventory.lag == 0 and math.min(began, memory.since) or memory.since
 	return inventory
 end
 

@@ -1,8 +1,8 @@
 -- The option `scale_down` of kubernetes.endpoints on random StatefulSets. SEED=N repeats one case.
 --
 -- Invariant: a pod's member is removed only if the pod's StatefulSet has at least one replica, and the pod's ordinal
--- lies beyond them. That holds for a retirement, for `leave --if-surplus` and for the eviction of a pod that is down or
--- was deleted by force, whichever pods are terminating.
+-- lies beyond them. That holds for a retirement, for `leave --if-surplus` and for the eviction of a pod that is down,
+-- was deleted by force or does not retire, whichever pods are terminating.
 -- SPDX-License-Identifier: MIT
 local clouds = require "spec.providers.clouds"
 local json = require "core.json"
@@ -133,14 +133,15 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 		assert.is_true(SEED ~= nil or removals > SEEDS / 15, removals)
 	end)
 
-	it("evicts the members of surplus pods that were deleted by force and still vote, one by one, with quorum", function()
-		local running = 0
+	it("evicts the members of surplus pods that still vote but cannot retire, one by one, with quorum", function()
+		local running, listed = 0, 0
 		for seed = SEED or 1, SEED or SEEDS do
 			math.randomseed(seed)
 			local set, pods, down = { name = "etcd", replicas = math.random(4) }, {}, 0
 			local count = math.random(set.replicas, 7)
 			for i = 1, count do
 				local pod = { name = "etcd-" .. i - 1, address = "10.99.0." .. i, word = "ready", stays = i <= set.replicas }
+				pod.listed = not pod.stays and math.random(3) == 1 -- it cannot reach the API; the others were deleted by force
 				pod.down = not pod.stays and down < (count - 1) // 2 and math.random(3) == 1
 				pods[i], down = pod, down + (pod.down and 1 or 0)
 			end
@@ -150,7 +151,7 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 					supervised = true, keeps = true, disk = "member", desired = set.replicas }
 				for i, pod in ipairs(pods) do
 					given.members[i], given.answers[pod.name] = pod.name, pod.down and "unknown" or "quorum"
-					given.machines[pod.name] = pod.stays and "live" or "gone"
+					given.machines[pod.name] = pod.stays and "live" or pod.listed and "leaving" or "gone"
 				end
 				local f, missing = testing.facts(given), {}
 				for i, member in ipairs(f.cluster.members) do
@@ -158,11 +159,19 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 						peer_urls = { ("http://%s.etcd.db.svc.cluster.local:2380"):format(member.name) } }
 				end
 				f.inventory.scaled_away = discover(s, { self = "etcd-0", scale_down = true }, missing).scaled_away
+				f.inventory.same_since = f.inventory.read - 30
 				local plan = steady.decide(f)
+				local overdue = plan.action ~= "remove"
+				if overdue then
+					f.inventory.same_since = f.inventory.read - 45
+					plan = steady.decide(f)
+				end
 				if plan.action ~= "remove" then break end
 				local permitted, refusal = testing.judge(f, plan)
 				assert.is_true(permitted, ("SEED=%d: %s"):format(seed, refusal))
 				local removed = tables.find(pods, "name", tables.find(f.cluster.members, "id", plan.member).name)
+				assert.equal(removed.listed and not removed.down, overdue, "SEED=" .. seed)
+				listed = listed + (overdue and 1 or 0)
 				assert.is_false(removed.stays, "SEED=" .. seed)
 				pods = tables.filter(pods, function(pod) return pod ~= removed end)
 				assert.is_true(#tables.filter(pods, function(pod) return not pod.down end) > #pods // 2, "SEED=" .. seed)
@@ -170,7 +179,14 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 			end
 			assert.equal(set.replicas, #pods, "SEED=" .. seed)
 		end
-		assert.is_true(SEED ~= nil or running > SEEDS / 2, running)
+		assert.is_true(SEED ~= nil or running > SEEDS / 2 and listed > SEEDS / 5, running .. " " .. listed)
+	end)
+
+	it("leaves a surplus coordinator's own member to retire", function()
+		local f = testing.facts { me = "c", members = { "a", "b", "c" }, machines = { a = "live", b = "live", c = "leaving" },
+			answers = { c = "quorum" }, list = { gone = "unknown" }, supervised = true, keeps = true, disk = "member" }
+		f.inventory.scaled_away, f.inventory.same_since = { f.data_dir.member_id }, f.inventory.read - 100
+		assert.not_equal("remove", steady.decide(f).action)
 	end)
 
 	it("does not advise terminating a scaled-away pod while the list is settling", function()

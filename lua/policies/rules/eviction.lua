@@ -10,6 +10,8 @@ local plan = require "sdk.plan"
 
 local eviction = {}
 
+local RETIREMENT = 45 -- seconds; a surplus pod's hook keeps its etcd running for at least 120
+
 -- Returns how many seconds an instance must have been dead before its member is evicted.  math.huge means never.
 local function grace_period(settings, how)
 	if how == "terminated" then return settings.evict_after end
@@ -28,15 +30,21 @@ local function is_scaled_away(f, member)
 	return false
 end
 
+-- A running member that is still listed retires by itself, unless it cannot reach the provider.  Each retirement
+-- changes the list.
+local function may_retire(f, member)
+	local unchanged_for = f.inventory.read - f.inventory.same_since
+	return member.instance and (unchanged_for < RETIREMENT or member.id == f.data_dir.member_id)
+end
+
 -- Returns nil to keep a member.  Otherwise returns why to evict it, the Unix time when that is due, and the
 -- unmatched instances that could still be this member.
 local function assess(f, settings, member)
 	local responds = facts.responds(f, member)
-	-- A running member retires by itself, but only while it is listed.  Others may be waiting: no grace period.
-	if is_scaled_away(f, member) and not (responds and member.instance) then
-		local why = ("%s is %s and its instance was scaled away"):format(plan.who(member),
-			responds and "no longer listed" or "unreachable")
-		return { why = why, due = f.now, unmatched = {} }
+	if is_scaled_away(f, member) and not (responds and may_retire(f, member)) then
+		local why = ("%s %s and its instance was scaled away"):format(plan.who(member),
+			not responds and "is unreachable" or member.instance and "has not retired" or "is no longer listed")
+		return { why = why, due = f.now, unmatched = {} } -- others may be waiting: no grace period
 	end
 	if responds then return nil end
 	local how, since = facts.dead(f, member)
