@@ -3,6 +3,7 @@
 -- A coordinator resigns if its member has no quorum. If it cannot use the backup store or get the instance list, it
 -- resigns only once a node that can offers to take over, so the role stays where it is during an outage of either.
 -- Backups come first: a node that has a store, or would replace one that has, offers only if it can use it.
+-- A scaled-away member is about to stop, and must be evicted before that, so any node with a list can replace it.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
@@ -63,6 +64,11 @@ local function is_gone(f, name)
 	return member and liveness.dead(member, f.inventory, f.cluster) ~= nil and facts.silent(member, f.probes)
 end
 
+local function is_scaled_away(f, name)
+	local member = tables.find(f.cluster.members, "name", name)
+	return member and f.inventory and tables.contains(f.inventory.scaled_away, member.id)
+end
+
 ---A restored or recovered cluster inherits the key of the old one's coordinator, whose lease nobody renews.
 ---@private
 function coordinator:is_inherited(via, cluster)
@@ -110,18 +116,20 @@ function coordinator:reason_to_resign(f, via)
 		return "the local etcd has no quorum, so it receives no writes"
 	end
 	local replacement = self:find_replacement(via, cluster)
-	return replacement and ("%s can reach the %s, and this node cannot (%s)"):format(replacement,
+	if not replacement or is_scaled_away(f, replacement) then return nil end
+	return ("%s offers to take over, and this node cannot reach the %s (%s)"):format(replacement,
 		self.store.failure and "backup store" or "provider", self.store.failure or f.inventory_why)
 end
 
 ---@private
 function coordinator:offer_to_replace(f, via)
 	local seat, backup = self.seat, self.services.policy.backup
+	local departs = seat.lost and is_scaled_away(f, seat.holder)
 	local has_it = seat.lost == "store" and backup or seat.lost == "list" and f.inventory
-	if not has_it or election.offered(seat, via) then return end
+	if not (has_it or departs) or election.offered(seat, via) then return end
 	if backup then self.store:refresh(backup.to, seat.seconds) end
 	local keeps_backups = backup and self.store:confirmed(seat.seconds) or not backup and not seat.backs_up
-	if keeps_backups then election.offer(seat, via) end
+	if keeps_backups or departs then election.offer(seat, via) end
 end
 
 ---A failure is left for the next renewal of the lease.

@@ -115,7 +115,7 @@ describe("the coordinator lease", function()
 		coordinator:suspect_store()
 		assert.same({ "a", "store" }, { (elect()), coordinator.seat.lost })
 		etcd.offer = "c"
-		assert.matches("no longer the coordinator.*c can reach the backup store.*timed out", (select(2, elect())))
+		assert.matches("no longer the coordinator.*c offers.*cannot reach the backup store.*timed out", (select(2, elect())))
 		assert.is_nil((elect()))
 	end)
 
@@ -154,7 +154,7 @@ describe("the coordinator lease", function()
 		now, etcd.offer = 10, nil
 		assert.same({ "a", "list" }, { (elect()), coordinator.seat.lost })
 		etcd.offer = "c"
-		assert.matches("no longer the coordinator.*c can reach the provider.*denied", (select(2, elect())))
+		assert.matches("no longer the coordinator.*c offers.*cannot reach the provider.*denied", (select(2, elect())))
 		assert.is_nil((elect()))
 	end)
 
@@ -171,6 +171,23 @@ describe("the coordinator lease", function()
 		assert.equal("a", offer(list))
 		coordinator.seat.backs_up = true -- it has yet to reach this node
 		assert.is_false(offer(list))
+	end)
+
+	it("passes from a scaled-away member to one that stays, and not back, whoever can use the store", function()
+		f.inventory.scaled_away, services.policy.backup, etcd.store_error = { build.id "c" }, { to = {} }, "denied"
+		local function offer(holder, lost)
+			f.cluster.leader, etcd.holder, etcd.offer = build.id "c", holder, nil
+			coordinator.seat.holder, coordinator.seat.lost, coordinator.seat.backs_up = holder, lost, true
+			elect()
+			return etcd.offer or false
+		end
+		assert.same({ false, false, "a", "a" }, { offer("b", "list"), offer "c", offer("c", "list"), offer("c", "store") })
+		etcd.holder = nil
+		assert.equal("a", (elect()))
+		etcd.offer = "c"
+		assert.equal("a", (elect()))
+		etcd.offer = "b"
+		assert.is_nil((elect()))
 	end)
 
 	it("warns once, from the second failure on, since one may be a leader election", function()
