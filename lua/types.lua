@@ -859,7 +859,7 @@ function http.hold() end
 function http.disconnect() end
 ---@class Hold
 --- From now on requests to that host and port connect to the address, whatever the name stands for; certificates are
---- still for the name.
+--- still for the name. An empty address undoes that.
 ---@param host string
 ---@param port integer
 ---@param address string

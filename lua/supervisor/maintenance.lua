@@ -5,6 +5,7 @@ local standing = require "standing.standing"
 local task = require "core.task"
 local connections = require "reconcile.observe.connections"
 local drill = require "standing.drill"
+local last_addresses = require "reconcile.observe.last_addresses"
 local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
 local supervised = require "reconcile.supervised"
@@ -41,6 +42,7 @@ function maintenance.pass(node)
 	local run, began = node.services.run, task.now()
 	run.deadline = began + run.timeout
 	connections.refresh(run)
+	last_addresses.refresh(run)
 	local turn = assert(reconcile.take(run))
 	node.services.history:pass(turn, began)
 	if supervised.healthy(turn.facts) then node.services.fallback:record(turn.facts) end

@@ -2,15 +2,12 @@
 -- of its idle CPU time.
 --
 -- An open connection still works when a new one would fail, for example after a certificate has expired. They are
--- therefore closed whenever that is likely, and regularly in any case. They stay open where that would hide a
--- running etcd: a local one that accepts no new clients (see listeners.lua), or for a while one whose host name no
--- longer resolves. A pod that was deleted by force votes without its name, and the gate needs to see that.
+-- therefore closed whenever that is likely, and regularly in any case. The exception is a local etcd that accepts no
+-- new clients (see listeners.lua), where a closed connection could not be opened again.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local fs = require "core.fs"
-local hostnames = require "reconcile.observe.hostnames"
 local http = require "core.http"
-local net = require "core.net"
 local paths = require "util.paths"
 local pem_bundle = require "util.pem_bundle"
 local private = require "util.private"
@@ -52,21 +49,7 @@ local function is_unhealthy(probe)
 	return probe.verdict ~= "quorum" and probe.verdict ~= "waiting"
 end
 
--- (waits) Returns whether an etcd had quorum in the last pass at a host name that does not resolve now.
-local function has_lost_name(run, probes)
-	local hosts = {}
-	for _, probe in pairs(probes) do
-		local host = probe.verdict == "quorum" and (net.url(probe.peer_url) or {}).host
-		if host and not net.address(host) then hosts[host] = true end
-	end
-	local resolved = hostnames.resolve(run, hosts)
-	for host in pairs(hosts) do
-		if not resolved[host] then return true end
-	end
-	return false
-end
-
----(waits) Call before each pass. The connections stay open until the run is stopped.
+---Call before each pass. The connections stay open until the run is stopped.
 ---@param run Run
 function connections.refresh(run)
 	local tls = run.policy.etcd.tls
@@ -75,9 +58,7 @@ function connections.refresh(run)
 	if last.files == files and not expired_since(last.expiries, last.time) then
 		local probes = run.memory.probes or {}
 		if tables.any(probes, function(probe) return probe.blocked end) then return end
-		local age = task.now() - last.clock
-		if age < MAX_AGE and not tables.any(probes, is_unhealthy) then return end
-		if age < 2 * MAX_AGE and has_lost_name(run, probes) then return end
+		if task.now() < last.clock + MAX_AGE and not tables.any(probes, is_unhealthy) then return end
 	end
 	http.disconnect()
 	last.clock, last.time, last.files, last.expiries = task.now(), task.time(), files, expiries(tls)

@@ -17,6 +17,7 @@ local guessed_version = later "reconcile.observe.guessed_version"
 local journal = require "facts.journal"
 local known_members = later "reconcile.observe.known_members"
 local listeners = later "reconcile.observe.listeners"
+local last_addresses = require "reconcile.observe.last_addresses"
 local locator = require "launch.locator"
 local machines = require "reconcile.observe.discovery"
 local marker = later "standing.marker"
@@ -65,6 +66,7 @@ function look.stop(run)
 	local _ <close> = run.connections
 	run.connections = nil
 	calling.stop(run)
+	last_addresses.stop(run)
 	names.stop(run)
 	machines.stop(run)
 	if run.approvals then run.approvals:stop() end

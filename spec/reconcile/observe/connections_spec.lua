@@ -7,7 +7,7 @@ local x509 = require "core.x509"
 local START, LIFETIME = 2000000000, 100
 
 describe("kept connections", function()
-	local here, run, now, closed, connections, resolved
+	local here, run, now, closed, connections
 
 	local function closes_at(seconds)
 		now, closed = seconds, false
@@ -21,11 +21,9 @@ describe("kept connections", function()
 		local pem = assert(x509.sign(assert(x509.request(key, { "a" })), key, nil, START - 10, START + LIFETIME))
 		run = {
 			policy = { etcd = { tls = { peer_cert = here:write("crt", pem), peer_key = here:write("key", key) } } },
-			memory = { probes = { a = { verdict = "quorum", peer_url = "http://a:2380" }, spare = { verdict = "waiting" } } },
+			memory = { probes = { a = { verdict = "quorum" }, spare = { verdict = "waiting" } } },
 		}
-		resolved = { a = { "192.0.2.1" } }
 		connections = fresh("reconcile.observe.connections", {
-			["reconcile.observe.hostnames"] = { resolve = function() return resolved end },
 			["core.http"] = { hold = function() return "hold" end, disconnect = function() closed = true end },
 			["core.task"] = { now = function() return now end, time = function() return START + now end },
 		})
@@ -51,14 +49,6 @@ describe("kept connections", function()
 		closes_at(110)
 		run.memory.probes = { a = { verdict = "quorum", blocked = {} }, b = { verdict = "no-quorum" } }
 		assert.is_false(closes_at(1000))
-	end)
-
-	it("stay open for up to ten minutes to a healthy member whose name does not resolve", function()
-		closes_at(110)
-		run.memory.probes.b, resolved = { verdict = "refused", peer_url = "http://b:2380" }, {}
-		assert.same({ false, false, true }, { closes_at(120), closes_at(709), closes_at(710) })
-		run.memory.probes.a.peer_url = "http://192.0.2.1:2380"
-		assert.is_true(closes_at(720))
 	end)
 
 	it("are closed after every pass in which a member was not healthy", function()
