@@ -140,6 +140,13 @@ socketserver.UnixStreamServer("socket", Handler).serve_forever()]], dir = long }
 		assert.equal("dns", select(3, http.request { url = "http://led.invalid:8001/" }))
 	end)
 
+	it("goes by the name again after an empty address", function()
+		http.lead("127.44.6.1", 8000, "127.44.6.9")
+		assert.equal("refused", select(3, http.request { url = "http://127.44.6.1:8000/" }))
+		http.lead("127.44.6.1", 8000, "")
+		assert.equal("hello", assert(http.request { url = "http://127.44.6.1:8000/" }).body)
+	end)
+
 	it("lets what is held go with the task that holds it", function()
 		local holder = task.spawn(function()
 			local _ <close> = http.hold()

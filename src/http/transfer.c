@@ -29,7 +29,7 @@
 #define RECENT                                                                                     \
 	5L /* seconds; a connection that was idle for longer may have been dropped silently */
 
-static struct curl_slist *led; /* of http_lead, the latest first; transfers under way use them */
+static struct curl_slist *led; /* of http_lead; never freed, since transfers under way use them */
 
 static bool keep(struct transfer *t, struct buf *b, const char *data, size_t n)
 {
@@ -231,20 +231,25 @@ bool http_lead(const char *host, long port, const char *address)
 {
 	char text[512];
 	size_t from = (size_t)snprintf(text, sizeof text, "%s:%ld:", host, port);
-	const struct curl_slist *known = led;
+	struct curl_slist *known = led;
 
 	if (from >= sizeof text - INET6_ADDRSTRLEN - 4)
 		return true; /* no such name can be resolved */
 	snprintf(text + from, sizeof text - from, strchr(address, ':') ? "[%s]:" : "%s:", address);
 	while (known && strncmp(known->data, text, from) != 0)
 		known = known->next;
-	if (known && strcmp(known->data, text) == 0)
-		return true;
-	struct curl_slist *first = curl_slist_append(NULL, text);
-	if (!first)
+	struct curl_slist *entry = curl_slist_append(NULL, text);
+	if (!entry)
 		return false;
-	first->next = led;
-	led = first;
+	if (known) { /* replaced, because libcurl looks past an entry with an empty address */
+		char *former = known->data;
+		known->data = entry->data;
+		entry->data = former;
+		curl_slist_free_all(entry);
+	} else {
+		entry->next = led;
+		led = entry;
+	}
 	return true;
 }
 
