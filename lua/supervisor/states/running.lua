@@ -24,14 +24,15 @@ local function loop(node, sleep)
 				.. "If it keeps failing, run `etcd-bootstrap diagnose`"):format(result))
 		end
 		if node.services.state_dir:check() then return "retry" end
-		node.endpoints:publish(node)
+		local outdated = turn and result -- by the pass's own change; the next pass starts at once
+		if not outdated then node.endpoints:publish(node) end
 		local misplaced = turn and turn.plan.action == "fail"
 		if turn and (turn.facts.order or misplaced) and follower.must_stop(node.services.run, turn.facts) then
 			return "order"
 		end
 		if turn and misplaced then return "misplaced", turn.plan end
 		if node.state == "start" and turn and supervised.healthy(turn.facts) then return "healthy" end
-		if not turn or not result then sleep(turn) end
+		if not outdated then sleep(turn) end
 	end
 end
 
