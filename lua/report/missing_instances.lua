@@ -109,7 +109,7 @@ function missing_instances.advise(f, cluster, missing)
 end
 
 ---Returns the advice for voters that `is_surplus` accepts and that cannot retire. A deleted pod's etcd may go on voting
----for a while. Only a supervisor that is still connected to it can see that, so a command may be unable to evict.
+---for a while. Only a supervisor that knows its last address can see that, so a command may be unable to evict.
 ---@param f Facts
 ---@param cluster Cluster
 ---@param surplus Member[]

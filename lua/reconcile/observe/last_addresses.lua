@@ -1,5 +1,6 @@
--- Lets a supervisor reach a scaled-away member at the last address of its host name, once that no longer resolves.
--- A pod that was deleted by force votes without its name, and the gate needs to see that.
+-- Lets a supervisor reach a member at the last address of its host name, while that does not resolve. A pod that was
+-- deleted by force votes without its name, and the gate needs to see that before it permits an eviction. This applies
+-- only if the provider reports scale-downs.
 --
 -- Another pod can get the address, so each pass uses it only if the same member has just responded there.
 -- SPDX-License-Identifier: MIT
@@ -9,71 +10,85 @@ local http = require "core.http"
 local net = require "core.net"
 local private = require "util.private"
 local probing = require "standing.probing"
-local tables = require "util.tables"
 local task = require "core.task"
 
 local last_addresses = {}
 
----@class LastAddress
----@field probe Probe  with quorum, from when the name resolved
+---@class LastAddress  Of a member that had quorum. The state directory keeps these by peer URL.
 ---@field address string
----@field at number  when it last resolved, on the monotonic clock
----@field used boolean?  requests to the name go to the address
+---@field cluster_id Id
+---@field member_id Id
+---@field client_url string?
 
-local known_of = private() -- LastAddress by host name
+-- `used` has the LastAddress to which requests go, and `nameless_since` a monotonic time, both by peer URL.
+local state_of = private(function() return { used = {}, nameless_since = {} } end)
 
 local MAX_AGE = 600 -- seconds
 
-local function port_of(url)
-	return url and (net.url(url) or {}).port
+local function parse(url)
+	return type(url) == "string" and net.url(url) or {}
 end
 
-local function use(run, host, last, used)
-	if used == (last.used or false) then return end
-	last.used = used
-	local ports = { port_of(last.probe.peer_url), port_of(last.probe.client_url), probing.connection(run).http_port }
-	for _, port in pairs(ports) do http.lead(host, port, used and last.address or "") end
+local function lead(run, peer_url, last, address)
+	local ports = { parse(peer_url).port, parse(last.client_url).port, probing.connection(run).http_port }
+	for _, port in pairs(ports) do http.lead(parse(peer_url).host, port, address) end
 end
 
--- (waits) Notes the addresses of the members that had quorum in the last pass. Returns the names that resolve.
-local function learn(run, known)
-	local hosts, healthy = {}, {}
-	for host in pairs(known) do hosts[host] = true end
-	for _, probe in pairs(run.memory.probes or {}) do
-		local host = probe.verdict == "quorum" and (net.url(probe.peer_url) or {}).host
-		if host and not net.address(host) then hosts[host], healthy[host] = true, probe end
+local function use(run, peer_url, last)
+	local used = state_of(run).used
+	if last or used[peer_url] then lead(run, peer_url, last or used[peer_url], last and last.address or "") end
+	used[peer_url] = last
+end
+
+local function recall(run, peer_url)
+	local all = run.state:recall "last_addresses"
+	local last = type(all) == "table" and all[peer_url]
+	return type(last) == "table" and type(last.address) == "string" and net.address(last.address) and last or nil
+end
+
+-- (waits) Remembers the addresses of the members that the last pass probed. Returns those whose names do not resolve.
+local function update(run, probes)
+	local hosts, all, nameless = {}, {}, {}
+	for _, probe in pairs(probes) do
+		local host = parse(probe.peer_url).host
+		if host and not net.address(host) then hosts[host] = true end
 	end
 	local resolved = hostnames.resolve(run, hosts)
-	for host, addresses in pairs(resolved) do
-		if known[host] then use(run, host, known[host], false) end
-		if healthy[host] then known[host] = { probe = healthy[host], address = addresses[1], at = task.now() } end
+	for _, probe in pairs(probes) do
+		local url, addresses = probe.peer_url, resolved[parse(probe.peer_url).host]
+		all[url] = addresses and probe.verdict == "quorum" and { address = addresses[1], cluster_id = probe.cluster_id,
+			member_id = probe.member_id, client_url = probe.client_url } or recall(run, url)
+		nameless[url] = not addresses and all[url] or nil
 	end
-	return resolved
+	run.state:remember("last_addresses", next(all) and all or nil)
+	return nameless
 end
 
 ---(waits) Call before each pass, once the connections that it must not use are closed.
 ---@param run Run
 function last_addresses.refresh(run)
-	local known, scaled_away, urls = known_of(run), (discovery.last(run) or {}).scaled_away, {}
-	local resolved = scaled_away and learn(run, known) or {}
-	for host, last in pairs(known) do
-		if task.now() - last.at >= MAX_AGE then known[host] = nil end
-		local nameless = known[host] ~= nil and not resolved[host]
-		use(run, host, last, nameless and tables.contains(scaled_away, last.probe.member_id))
-		if last.used then table.insert(urls, last.probe.peer_url) end
+	local state, probes = state_of(run), run.memory.probes
+	local nameless = probes and (discovery.last(run) or {}).scaled_away and update(run, probes) or {}
+	local since, urls = {}, {}
+	for url, last in pairs(nameless) do
+		since[url] = state.nameless_since[url] or task.now()
+		if task.now() - since[url] < MAX_AGE then
+			use(run, url, last)
+			table.insert(urls, url)
+		end
 	end
-	if not urls[1] then return end
-	local responses = probing.at(run, nil, urls)
-	for host, last in pairs(known) do
-		local before, probe = last.probe, responses[last.probe.peer_url] or {}
-		if probe.cluster_id ~= before.cluster_id or probe.member_id ~= before.member_id then use(run, host, last, false) end
+	state.nameless_since = since
+	local responses = urls[1] and probing.at(run, nil, urls) or {}
+	for url, last in pairs(state.used) do
+		local probe = responses[url]
+		if not probe or probe.cluster_id ~= last.cluster_id or probe.member_id ~= last.member_id then use(run, url, nil) end
 	end
 end
 
 ---Makes requests follow DNS again.
 ---@param run Run
 function last_addresses.stop(run)
-	for host, last in pairs(known_of(run)) do use(run, host, last, false) end
+	for url in pairs(state_of(run).used) do use(run, url, nil) end
 end
 
 return last_addresses

@@ -1,4 +1,4 @@
--- How a supervisor reaches a scaled-away member whose host name no longer resolves.
+-- How a supervisor reaches a member whose host name no longer resolves.
 -- SPDX-License-Identifier: MIT
 local fresh = require "spec.support.fresh"
 
@@ -16,7 +16,10 @@ describe("a member's last address", function()
 
 	before_each(function()
 		responder = { verdict = "quorum", peer_url = PEER, client_url = "http://b.test:2379", cluster_id = "7", member_id = "2" }
-		run, resolved, list, led = { memory = { probes = { b = responder } } }, { ["b.test"] = { "192.0.2.2" } }, { scaled_away = { "2" } }, {}
+		run = { memory = { probes = { b = responder } }, state = {
+			remember = function(self, key, value) self[key] = value end, recall = function(self, key) return self[key] end,
+		} }
+		resolved, list, led = { ["b.test"] = { "192.0.2.2" } }, { scaled_away = {} }, {}
 		last_addresses = fresh("reconcile.observe.last_addresses", {
 			["core.http"] = { lead = function(host, port, address) led[host .. ":" .. port] = address end },
 			["core.task"] = { now = function() return now end },
@@ -33,7 +36,7 @@ describe("a member's last address", function()
 	local USED = "192.0.2.2 192.0.2.2"
 
 	it("is used for ten minutes after its name has gone", function()
-		assert.same({ USED, USED, " " }, { pass(5), pass(599), pass(600) })
+		assert.same({ USED, USED, " " }, { pass(5), pass(604), pass(605) })
 	end)
 
 	it("is used again after a partition", function()
@@ -57,12 +60,31 @@ describe("a member's last address", function()
 		assert.same({ ["b.test:2380"] = "", ["b.test:2379"] = "" }, led)
 	end)
 
-	it("is not used for a member that stays", function()
+	it("outlasts a restart", function()
+		run = { state = run.state, memory = {} }
+		assert.equal(" ", pass(5))
+		run.memory.probes = { b = { verdict = "unknown", peer_url = PEER } }
+		assert.equal(USED, pass(10))
+	end)
+
+	it("is forgotten with the member", function()
 		pass(5)
-		list.scaled_away = {}
-		assert.equal(" ", pass(10))
-		list = nil
-		assert.equal(" ", pass(15))
+		run.memory.probes = {}
+		assert.same({ " " }, { pass(10), run.state.last_addresses })
+	end)
+
+	it("is neither remembered nor used unless the provider reports scale-downs", function()
+		list = {}
+		assert.equal(" ", pass(5))
+		resolved, run.state.last_addresses = { ["b.test"] = { "192.0.2.2" } }, nil
+		assert.same({ " " }, { pass(10), run.state.last_addresses })
+	end)
+
+	it("is ignored if its record is damaged", function()
+		for _, record in ipairs { 1, { [PEER] = 1 }, { [PEER] = { address = 1 } }, { [PEER] = { address = "b:1" } } } do
+			run.state.last_addresses = record
+			assert.equal(" ", pass(5))
+		end
 	end)
 
 	it("is not used if another etcd has it", function()
