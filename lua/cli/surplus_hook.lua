@@ -3,8 +3,8 @@
 -- SPDX-License-Identifier: MIT
 local discovery = require "reconcile.observe.discovery"
 local exit = require "reconcile.exit"
-local http = require "core.http"
 local log = require "core.log"
+local lookup = require "cloud.dns.lookup"
 local plans = require "sdk.plan"
 local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
@@ -18,7 +18,13 @@ local surplus_hook = {}
 local LAST_ATTEMPT = 30 -- seconds before the timeout at which the hook stops waiting for the supervisor
 local EXIT_TIMEOUT, POLL_INTERVAL = 20, 0.1 -- seconds
 local NO_RESPONSE = tables.set "timeout refused unreachable dns throttled http"
-local DISOWNED = tables.set "conflict auth" -- a pod that is deleted by force loses its listing and its credentials
+local NO_LIST = "the member is kept, because discovery failed: "
+local DNS_TIMEOUT = 2 -- seconds
+
+-- For how many seconds a rejection does not show that this node stays. An API server that has just started responds
+-- with 401, and then briefly with 403. A pod that is deleted by force is unlisted at once and soon gets 401, but DNS
+-- may keep its name for a while.
+local REJECTIONS = { auth = 90, conflict = 90, denied = 15 }
 
 -- Returns the list, without the delay of probing etcd. A provider that does not respond has not said that this node
 -- stays, so it is tried again.
@@ -35,14 +41,19 @@ local function confirm(run, f)
 	return f.data_dir.state == "member" and discovery.is_scaled_away(run, f)
 end
 
--- Returns a function of the facts, which says whether a node that its provider has disowned can stop.
-local function watch_disowned(run)
-	local since, is_surplus = task.now(), nil
+-- (waits) Asks DNS itself, because a pod has its own name in /etc/hosts, and a failure must not pass for an answer.
+local function is_gone(host)
+	local found = lookup.addresses(host, { timeout = DNS_TIMEOUT })
+	return found ~= nil and not found.records[1]
+end
+
+-- Returns a function of the facts, which returns why a node that its provider has rejected can stop, or nil.
+local function watch_rejection(run, seconds)
+	local deadline, is_surplus = task.now() + seconds, nil
 	return function(f)
 		if is_surplus == nil then is_surplus = confirm(run, f) end
-		if is_surplus ~= nil then return not is_surplus end
-		http.disconnect() -- an open connection would hide that a host name is gone
-		return not surplus.may_be_needed(f, task.now() - since)
+		if is_surplus ~= nil then return not is_surplus and surplus.STAYS or nil end
+		return not surplus.may_be_needed(f, is_gone, task.now() >= deadline) and NO_LIST .. f.inventory_why or nil
 	end
 end
 
@@ -50,17 +61,18 @@ end
 local function await_retirement(policy, options, decide)
 	local run <close> = runs.command(policy, options)
 	local list, why, code = read_list(run)
-	if not list and NO_RESPONSE[code] then return exit.failed("the member is kept, because discovery failed: " .. why) end
-	local can_stop = not list and DISOWNED[code] and watch_disowned(run)
-	if not can_stop and not (list and surplus.is(list, policy.size or list.desired)) then
-		log.info(list and surplus.STAYS or "the member is kept, because discovery failed: " .. why)
+	if not list and NO_RESPONSE[code] then return exit.failed(NO_LIST .. why) end
+	local reason_to_stop = not list and REJECTIONS[code] and watch_rejection(run, REJECTIONS[code])
+	if not reason_to_stop and not (list and surplus.is(list, policy.size or list.desired)) then
+		log.info(list and surplus.STAYS or NO_LIST .. why)
 		return exit.OK
 	end
 	run.deadline = run.deadline - math.min(LAST_ATTEMPT, run.timeout / 2)
 	local done = false
 	function run.propose(f)
 		local plan = decide(f)
-		if plan.action ~= "standby" and can_stop and can_stop(f) then plan = plans.of("standby", surplus.STAYS) end
+		local reason = plan.action ~= "standby" and reason_to_stop and reason_to_stop(f)
+		if reason then plan = plans.of("standby", reason) end
 		done = plan.action == "standby"
 		if done or plan.action == "wait" then return plan end
 		if f.resize and f.me.running and takeover.offered(policy.state_dir) then

@@ -5,12 +5,11 @@
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local leave = require "reconcile.leave"
+local net = require "core.net"
 local plan = require "sdk.plan"
 local tables = require "util.tables"
 
 local surplus = {}
-
-local DNS_CACHE = 35 -- seconds; CoreDNS can return a deleted pod's address for 30
 
 surplus.STAYS = "the provider does not report this instance as surplus, so its member is kept"
 
@@ -31,17 +30,24 @@ function surplus.is_removed(f)
 	return data.state == "member" and f.cluster ~= nil and not clusters.listed(f.cluster, data.member_id)
 end
 
----Returns whether quorum may need a member whose provider has rejected its credentials, as after a forced deletion.
----Other pods may have been deleted with this one, which shows only once their host names are gone. If all are gone, the
----cluster is being uninstalled.
----@param f Facts  probed over new connections
----@param waited number  seconds since the rejection
+local function host_name(url)
+	local host = url and (net.url(url) or {}).host
+	return host and not net.address(host) and host or nil
+end
+
+---Returns whether a node whose provider rejects it should keep running. A pod that was deleted by force loses its host
+---name for good. If the other members have lost theirs too, the cluster is being uninstalled.
+---@param f Facts
+---@param is_gone fun(host: string): boolean  whether DNS says that a host name has no address
+---@param overdue boolean  the rejection has lasted too long for a restart of the API server
 ---@return boolean
-function surplus.may_be_needed(f, waited)
-	if waited >= DNS_CACHE and f.cluster and f.cluster.strong then return false end
-	return tables.any(f.probes, function(probe)
-		return probe.code ~= "dns" and not tables.contains(f.me.peer_urls, probe.peer_url)
+function surplus.may_be_needed(f, is_gone, overdue)
+	local own = host_name(f.me.peer_urls[1])
+	local has_peer = tables.any(f.probes, function(probe)
+		local host = host_name(probe.peer_url)
+		return host ~= nil and host ~= own and not is_gone(host)
 	end)
+	return has_peer and (not overdue or own ~= nil and is_gone(own))
 end
 
 ---Returns the next step of a node that has been surplus. Only a list with a desired size shows that it no longer is.

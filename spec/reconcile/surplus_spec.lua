@@ -35,23 +35,21 @@ describe("a surplus node", function()
 	end
 end)
 
-describe("a node whose credentials the provider rejects", function()
-	local function lacking_names(...)
-		local answers = { a = "quorum", b = "quorum", c = "quorum" }
-		for _, name in ipairs { ... } do answers[name] = "unknown" end
-		local f = facts_of("live", { answers = answers })
-		for _, name in ipairs { ... } do f.probes[name].code = "dns" end
-		return f
+describe("a node that its provider rejects", function()
+	local function needed(hosts, gone, overdue)
+		local f = { me = { peer_urls = { ("http://%s:2380"):format(hosts[1]) } }, probes = {} }
+		for _, host in ipairs(hosts) do f.probes[host] = { peer_url = ("http://%s:2380"):format(host) } end
+		return surplus.may_be_needed(f, function(host) return gone:find(host, 1, true) ~= nil end, overdue)
 	end
 
 	for _, case in ipairs {
-		{ "keeps running while a DNS cache can hide other deleted pods", true, 30, lacking_names() },
-		{ "stops after that if the others have quorum by themselves", false, 40, lacking_names() },
-		{ "keeps running beside another deleted pod", true, 100, lacking_names "b" },
-		{ "keeps running while the others do not respond", true, 100,
-			facts_of("live", { answers = { a = "unknown", b = "refused", c = "no-quorum" } }) },
-		{ "stops at once if no other member has a host name", false, 0, lacking_names("a", "b") },
+		{ "keeps running while the API server may be restarting", true, { "c", "a", "b" }, "", false },
+		{ "stops after that if it has its host name", false, { "c", "a", "b" }, "b", true },
+		{ "keeps running without its host name", true, { "c", "a", "b" }, "b c", true },
+		{ "stops at once if no other member has a host name", false, { "c", "a", "b" }, "a b", false },
+		{ "stops at once if it is the only member", false, { "c" }, "", false },
+		{ "stops at once if the members have IP addresses", false, { "192.0.2.3", "192.0.2.1" }, "", false },
 	} do
-		it(case[1], function() assert.equal(case[2], surplus.may_be_needed(case[4], case[3])) end)
+		it(case[1], function() assert.equal(case[2], needed(table.unpack(case, 3))) end)
 	end
 end)

@@ -5,6 +5,7 @@
 local assert = require "luassert"
 local chart = require "spec.integration.containers.chart"
 local cluster = require "spec.integration.cluster"
+local http = require "core.http"
 local kubernetes = require "spec.integration.containers.kubernetes"
 local world = require "spec.integration.world"
 
@@ -65,6 +66,10 @@ kubernetes.describe("scaling", function(it)
 			ns:verify(writer)
 		end
 		assert.equal(first.metadata.uid, ns:get "pods/etcd-0".metadata.uid, "scaling restarted a pod")
+		ns:wait(function()
+			local page = assert(http.request { url = ("http://%s:2382/metrics"):format(first.status.podIP), proxy = false }).body
+			return page:find "\netcd_bootstrap_healthy_voters 3\n", page
+		end, 15, "the supervisor that stayed reaches the new pods")
 
 		release:apply { replicaCount = 0 }
 		release:apply { replicaCount = 3 }
@@ -130,6 +135,20 @@ kubernetes.describe("scaling", function(it)
 		force_before_hooks(ns, "etcd-1 etcd-2")
 		assert_kept(before, ns:await_members(writer, names(1), 180))
 		ns:verify(writer)
+	end)
+
+	it("stops the pods of an uninstalled release, whose hooks the API server rejects", function(ns)
+		local release, files = chart.release(ns), {}
+		release:apply(delayed_hooks(ns))
+		for i = 1, 3 do files[i] = ns:volume("data-etcd-" .. i - 1) .. "/delayed" end
+		local token = release:exec("etcd-0", "cat /var/run/secrets/kubernetes.io/serviceaccount/token")
+		release:run "helm uninstall etcd"
+		local review = { apiVersion = "authentication.k8s.io/v1", kind = "TokenReview", spec = { token = token } }
+		ns:wait(function()
+			return not assert(ns.cluster.api("POST", "/apis/authentication.k8s.io/v1/tokenreviews", review)).status.authenticated
+		end, 30, "the token is rejected")
+		for _, file in ipairs(files) do ns:wait(function() return os.remove(file) end, 30, "a hook is due") end
+		ns:wait(function() return not assert(ns:get "pods").items[1] end, 15, "the pods have stopped")
 	end)
 
 	it("removes no member while the pods may not list StatefulSets, names `replicas` as the cure, and starts no second cluster", function(ns)

@@ -85,9 +85,9 @@ describe("leave --if-surplus", function()
 	end)
 end)
 
-describe("leave --if-surplus on a pod that was deleted by force", function()
+describe("leave --if-surplus on a pod that the provider rejects", function()
 	local BY_NAME = { address = 'function(instance) return instance.id .. ".test" end' }
-	local REJECTED = 'function() return nil, "status 401", "auth" end'
+	local REJECTED = 'function() return nil, "rejected", %q end'
 	local UNLISTED = [[function(ask)
 		if not ask.part then return nil, "this pod is not listed", "conflict" end
 		local list = { self = false, instances = { { id = "a", address = "127.0.0.1" } }, complete = true, scaled_away = {} }
@@ -134,13 +134,12 @@ describe("leave --if-surplus on a pod that was deleted by force", function()
 		assert_waits_for_removal(w, start_hook(UNLISTED:format "c", "a c"))
 	end)
 
-	world.it("waits without a list, but only as long as another member has a host name", function(w)
+	world.it("waits while it is rejected and no name server responds, after status 403 only briefly", function(w)
 		local start_hook = bootstrap(w)
-		local uninstalled = start_hook(REJECTED, "a c")
-		uninstalled:says("wait: ", 10)
-		assert(io.open(w:machine "c".dir .. "/hosts", "w")):close() -- in place, because the file is mounted
-		assert.equal(0, uninstalled:exit(30), uninstalled:log())
-		assert.equal("a b c", w:members "a".names)
-		assert_waits_for_removal(w, start_hook(REJECTED, "a c"))
+		local denied = start_hook(REJECTED:format "denied", "c")
+		denied:says("wait: ", 10)
+		assert.equal(0, denied:exit(20), denied:log())
+		assert.matches("the member is kept, because discovery failed: rejected", denied:log())
+		assert_waits_for_removal(w, start_hook(REJECTED:format "auth", "a c"))
 	end)
 end)
