@@ -102,7 +102,7 @@ local function machine(says)
 		["supervisor.maintenance"] = {
 			begin = function() return { rounds = true } end,
 			pass = function(kept)
-				m.at_work = assert(kept.services.run.rounds)
+				m.at_work, m.passes = assert(kept.services.run.rounds), (m.passes or 0) + 1
 				if says.error then error(says.error) end
 				return says.round or HEALTHY, says.stepped
 			end,
@@ -285,8 +285,8 @@ describe("supervise", function()
 	it("looks again at once after a step", function()
 		local m = machine { stepped = true }
 		m.comes_to "run"
-		local shown = m.shown
-		while m.shown < shown + 5 do task.sleep(0.001) end
+		local passes = m.passes
+		while m.passes < passes + 5 do task.sleep(0.001) end
 		assert.is_nil(m.slept["0.0"])
 		m.options.signal "TERM"
 		ends(m, 0, "boot start run stop")
