@@ -709,7 +709,8 @@ function World:close()
 		proc.run { "kill", "-9", pid }
 	end
 	if not os.getenv "KEEP_WORLD" then
-		succeed("rm", "-rf", self.root)
+		local removed = assert(proc.run { "rm", "-rf", self.root, timeout = 600 }) -- whole nodes take minutes on a busy disk
+		assert(removed.status == 0, removed.stderr)
 	end
 	return orphans
 end
