@@ -160,6 +160,8 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 				end
 				f.inventory.scaled_away = discover(s, { self = "etcd-0", scale_down = true }, missing).scaled_away
 				f.inventory.same_since = f.inventory.read - 30
+				local up = tables.filter(pods, function(pod) return not pod.down end)
+				f.cluster.leader = tables.find(f.cluster.members, "name", up[math.random(#up)].name).id
 				local plan = steady.decide(f)
 				local overdue = plan.action ~= "remove"
 				if overdue then
@@ -174,6 +176,8 @@ served.describe("kubernetes.endpoints with scale_down", function(s)
 				listed = listed + (overdue and 1 or 0)
 				assert.is_false(removed.stays, "SEED=" .. seed)
 				pods = tables.filter(pods, function(pod) return pod ~= removed end)
+				local has_unlisted = tables.any(pods, function(pod) return not pod.stays and not pod.listed end)
+				assert.is_false(has_unlisted and plan.member == f.cluster.leader, "the leader does not go last; SEED=" .. seed)
 				assert.is_true(#tables.filter(pods, function(pod) return not pod.down end) > #pods // 2, "SEED=" .. seed)
 				running = running + (removed.down and 0 or 1)
 			end

@@ -64,9 +64,11 @@ local function assess(f, settings, member)
 end
 
 -- Unstarted learners go first: they block every join, and removing one cannot affect quorum.  Healthy voters go last,
--- because the other removals may need their votes.
+-- because the other removals may need their votes.  The leader is the very last: a healthy member is known to reach
+-- the leader, but not the other members.
 local function rank(f, member)
-	return member.learner and member.name == "" and 1 or facts.responds(f, member, "quorum") and 3 or 2
+	if member.learner and member.name == "" then return 1 end
+	return not facts.responds(f, member, "quorum") and 2 or member.id ~= f.cluster.leader and 3 or 4
 end
 
 local function in_eviction_order(f)
