@@ -175,8 +175,10 @@ local function check_dates(scan, file, one, remedy, seconds)
 end
 
 -- Returns whether the certificate is certain to be the one that this node presents to peers that verify clients.
-local function is_peer_client(policy, pair)
-	local separate = type(policy.exec) == "function" or overrides.setting(policy, "peer-client-cert-file")
+local function is_peer_client(scan, pair)
+	local flag, launch = "peer-client-cert-file", scan.launch
+	local separate = overrides.setting(scan.policy, flag)
+		or type(scan.policy.exec) == "function" and (not launch or launch.file or overrides.flag(launch.argv, flag))
 	return pair.ca and (pair.dials_peers or pair.serves_peers and not separate)
 end
 
@@ -188,7 +190,7 @@ local function check_issuers(scan, pair, defect)
 	local probed = (pair.port == "peer" and certificates.for_peers or certificates.for_clients)(tls).verify
 	if defect.openssl_only and not probed then return true end
 	local proven = pair.serves_peers and probed
-	if defect.usage == "clientAuth" then proven = is_peer_client(scan.policy, pair) end
+	if defect.usage == "clientAuth" then proven = is_peer_client(scan, pair) end
 	local file = defect.trusted and pair.ca or pair.cert
 	report(scan, "suspect", file, "reissue_ca", ("the %s CA certificate in %s (%s) %s%s"):format(defect.kind, file.path,
 		defect.subject, defect.reason, defect.openssl_only and ", so OpenSSL rejects a chain that etcd accepts" or ""),
@@ -206,7 +208,7 @@ local function check_acceptance(scan, pair, found)
 		report(scan, "suspect", pair.cert, "reissue", ("the certificate in %s %s"):format(pair.cert.path, text),
 			proven and true)
 	end
-	if leaf.lacks == "serverAuth" and verified or leaf.lacks == "clientAuth" and is_peer_client(scan.policy, pair) then
+	if leaf.lacks == "serverAuth" and verified or leaf.lacks == "clientAuth" and is_peer_client(scan, pair) then
 		suspect("lacks the extended key usage " .. leaf.lacks, true)
 	end
 	if not check_issuers(scan, pair, found.defect) and found.unverified then
@@ -275,8 +277,9 @@ function tls_files.inspect(policy, state, f, now)
 		policy = policy, now = now, started = started, seen = type(seen) == "table" and seen or {}, texts = {},
 		analyses = {}, result = { findings = {}, paths = {}, denied = {}, leaves = {} },
 		members = (state and state:recall "members" or {}).addresses or {},
+		launch = started and state and launches.read(state).running,
 	}
-	for _, pair in ipairs(key_pairs(policy, started and state and launches.read(state).running, f and f.me or {})) do
+	for _, pair in ipairs(key_pairs(policy, scan.launch, f and f.me or {})) do
 		if pair.cert or pair.ca and not tables.contains(scan.result.paths, pair.ca.path) then check_pair(scan, pair) end
 	end
 	check_automatic(scan, "peer")

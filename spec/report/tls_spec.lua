@@ -243,6 +243,16 @@ describe("certificate problems", function()
 			assert.equal("", reported(1))
 		end)
 
+		it("go by the running command if `exec` is a function, which may name another certificate for dialling peers", function()
+			install(with_usage "serverAuth")
+			policy.exec = function() end
+			assert.equal("", reported(1))
+			memory.launch = { argv = { "etcd" }, env = {}, programs = {}, ca = {} }
+			assert.matches("lacks the extended key usage clientAuth", reported(1))
+			memory.launch.argv[2] = "--peer-client-cert-file=dial.crt"
+			assert.equal("", reported(1))
+		end)
+
 		describe("with a defective CA certificate", function()
 			local CA_FLAG = "basicConstraints=critical,CA:TRUE"
 
