@@ -62,12 +62,17 @@ function Release:set_image(name)
 	self:set { image = { repository = repository, tag = tag } }
 end
 
+---Returns the guide's command that installs or upgrades the release.
+function Release:upgrade_command()
+	local command = chart.guide "Install the chart".sh[1]:match "^helm [^\n]+"
+	return (command:gsub("%-%-install etcd", "--install " .. self.name))
+end
+
 ---Installs or upgrades the release with further values, without waiting. Returns what Helm printed.
 ---@param values table|string|nil
 function Release:submit(values)
 	self:set(values or {})
-	local command = chart.guide "Install the chart".sh[1]:match "^helm [^\n]+"
-	return self:run((command:gsub("%-%-install etcd", "--install " .. self.name)))
+	return self:run(self:upgrade_command())
 end
 
 ---Like `submit`, and waits until every pod is updated and ready.
@@ -75,6 +80,14 @@ function Release:apply(values)
 	local output = self:submit(values)
 	self.ns:await_ready(self.name)
 	return output
+end
+
+---Creates the guide's certificates and enables mutual TLS. Returns a writer with the client's certificate.
+function Release:apply_with_tls()
+	local blocks, pki = chart.guide "Mutual TLS", self.dir .. "/pki/"
+	self:run(blocks.sh[1])
+	self:apply(blocks.yaml[1])
+	return self.ns:writer(self.name, { ca = pki .. "ca.crt", cert = pki .. "app.crt", key = pki .. "app.key" })
 end
 
 ---Returns a release that is not installed yet. Its StatefulSet and its clients' Service have its name.

@@ -10,13 +10,6 @@ local world = require "spec.integration.world"
 local MEMBERS = "etcd-0 etcd-1 etcd-2"
 local TLS, AUTH = chart.guide "Mutual TLS", chart.guide "Authentication"
 
-local function install_with_tls(release)
-	release:run(TLS.sh[1])
-	release:apply(TLS.yaml[1])
-	local pki = release.dir .. "/pki/"
-	return release.ns:writer("etcd", { ca = pki .. "ca.crt", cert = pki .. "app.crt", key = pki .. "app.key" })
-end
-
 local function assert_refused(release, command, message)
 	local status, output = release:try("kubectl exec etcd-1 -- " .. command)
 	assert.not_equal(0, status)
@@ -33,9 +26,13 @@ end
 kubernetes.describe("the chart", function(it)
 	it("requires certificates, renews its own without a restart, and replaces a member", function(ns)
 		local release = chart.release(ns)
-		local writer = install_with_tls(release)
+		local writer = release:apply_with_tls()
 		assert.matches("^OK\n.*nothing", release:run(chart.guide "Install the chart".sh[2]))
 		assert.is_nil((etcd.members(writer.url, { ca = writer.tls.ca })))
+		release:run "tar -C pki -c app.crt app.key | kubectl exec -i etcd-1 -- tar -C /tmp -x"
+		local curl = ("curl -sS --cacert /secrets/tls/ca.crt https://etcd-0.etcd-headless.%s.svc.cluster.local:2380/version "):format(ns.name)
+		assert.matches("etcdserver", release:exec("etcd-1", curl .. "--cert /secrets/tls/tls.crt --key /secrets/tls/tls.key"))
+		assert_refused(release, curl .. "--cert /tmp/app.crt --key /tmp/app.key", "bad certificate")
 
 		local pod = ns:get "pods/etcd-0"
 		release:run(TLS.sh[1]:match "etcd%-bootstrap cert node.- pki" .. " --renew")
@@ -57,7 +54,7 @@ kubernetes.describe("the chart", function(it)
 		local release = chart.release(ns)
 		release:apply()
 		local plain = ns:writer "etcd"
-		local writer = install_with_tls(release)
+		local writer = release:apply_with_tls()
 		for _, member in ipairs(ns:await_members(writer, MEMBERS).all) do assert.matches("^https://", member.peer) end
 		ns:verify(writer)
 		plain:stop()
@@ -77,7 +74,7 @@ kubernetes.describe("the chart", function(it)
 	it("enables authentication in a running cluster with TLS, and changes the password", function(ns)
 		local release = chart.release(ns, { image = "etcd-bootstrap-3.6" })
 		release:set { backup = { enabled = true } }
-		local writer = install_with_tls(release)
+		local writer = release:apply_with_tls()
 		release:run(AUTH.sh[1] .. AUTH.sh[2])
 		release:apply(AUTH.yaml[1])
 		assert.equal("app\nroot\n", release:exec("etcd-2", "etcdctl user list"))

@@ -30,6 +30,13 @@ local function assert_kept(before, after)
 	end
 end
 
+local function await_hooks(ns, pods)
+	for pod in pods:gmatch "%S+" do
+		local command = ("kubectl exec %s -- sh -c 'grep -qs if.surplu[s] /proc/*/cmdline'"):format(pod)
+		ns:wait(function() return ns:try(command) == 0 end, 10, "the hook has begun")
+	end
+end
+
 local function assert_no_hook_failed(ns)
 	assert.equal("", ns:run "kubectl get events --field-selector reason=FailedPreStopHook -o custom-columns=:message --no-headers")
 end
@@ -44,12 +51,17 @@ local function delayed_hooks(ns)
 		extraVolumeMounts = { { name = "delay", mountPath = "/usr/local/sbin" } } }
 end
 
-local function force_before_hooks(ns, pods)
+-- Returns the files that delay the pods' hooks.
+local function force_while_delayed(ns, pods)
 	local files = {}
 	for pod in pods:gmatch "%S+" do files[pod] = ns:volume("data-" .. pod) .. "/delayed" end
 	for pod, file in pairs(files) do ns:wait(function() return world.read(file) end, 30, "the hook of " .. pod .. " is due") end
 	ns:run("kubectl delete pod --grace-period=0 --force " .. pods)
-	for _, file in pairs(files) do assert(os.remove(file)) end
+	return files
+end
+
+local function force_before_hooks(ns, pods)
+	for _, file in pairs(force_while_delayed(ns, pods)) do assert(os.remove(file)) end
 end
 
 kubernetes.describe("scaling", function(it)
@@ -108,16 +120,64 @@ kubernetes.describe("scaling", function(it)
 			return ns:get "pods/etcd-4/log":match "^.*node is ([^\n]*) the coordinator" == "now"
 		end, 90, "etcd-4 coordinates")
 		release:submit { replicaCount = 1 }
-		for ordinal = 1, 4 do
-			local command = ("kubectl exec etcd-%d -- sh -c 'grep -qs if.surplu[s] /proc/*/cmdline'"):format(ordinal)
-			ns:wait(function() return ns:try(command) == 0 end, 10, "the hook has begun")
-		end
+		await_hooks(ns, "etcd-1 etcd-2 etcd-3 etcd-4")
 		ns:run "kubectl delete pod etcd-1 etcd-2 etcd-3 etcd-4 --grace-period=0 --force"
 		assert_kept(before, ns:await_members(writer, names(1), 180))
 		ns:verify(writer)
 		release:submit { replicaCount = 3 }
 		await_size(ns, writer, 3)
 		ns:verify(writer)
+	end)
+
+	it("reaches one member under TLS, although the pod that stays restarts beside pods that were deleted by force", function(ns)
+		local release = chart.release(ns)
+		local writer = release:apply_with_tls()
+		local before, old = await_size(ns, writer, 3), ns:get "pods/etcd-0"
+		release:submit { replicaCount = 1 }
+		await_hooks(ns, "etcd-1 etcd-2")
+		ns:run "kubectl delete pod etcd-1 etcd-2 --grace-period=0 --force; kubectl delete pod etcd-0"
+		ns:await_pod("etcd-0", old)
+		assert_kept(before, ns:await_members(writer, names(1), 180))
+		ns:verify(writer)
+	end)
+
+	it("lets new pods wait for the containers of pods that were deleted by force", function(ns)
+		local release = chart.release(ns)
+		release:apply(delayed_hooks(ns))
+		local writer = ns:writer "etcd"
+		local before = await_size(ns, writer, 3)
+		release:submit { replicaCount = 1 }
+		local files = force_while_delayed(ns, "etcd-1 etcd-2")
+		release:submit { replicaCount = 3 }
+		for pod in pairs(files) do
+			ns:wait(function()
+				local log = ns:get("pods/" .. pod .. "/log?container=wait")
+				return type(log) == "string" and log:find "waiting", log
+			end, 30, pod .. " waits")
+		end
+		ns:verify(writer)
+		for _, file in pairs(files) do assert(os.remove(file)) end
+		assert.equal(before.ids, await_size(ns, writer, 3).ids)
+		for pod in pairs(files) do assert.equal(0, ns:get("pods/" .. pod).status.containerStatuses[1].restartCount) end
+		ns:verify(writer)
+	end)
+
+	it("refuses to scale down until every pod has the new service account", function(ns)
+		local release = chart.release(ns)
+		release:apply()
+		local function assert_refused()
+			release:set { replicaCount = 1, serviceAccount = { name = "other" } }
+			local status, output = release:try(release:upgrade_command())
+			assert.not_equal(0, status)
+			assert.matches("lower replicaCount only after", output)
+			assert.equal(3, ns:get "statefulsets/etcd".spec.replicas)
+		end
+		assert_refused()
+		release:submit { replicaCount = 3 }
+		assert_refused()
+		ns:await_ready "etcd"
+		release:submit { replicaCount = 1 }
+		await_size(ns, ns:writer "etcd", 1)
 	end)
 
 	it("keeps only surplus pods running, if pods are deleted by force before their hooks have read the list", function(ns)
@@ -127,8 +187,10 @@ kubernetes.describe("scaling", function(it)
 		local before, old = await_size(ns, writer, 3), ns:get "pods/etcd-1"
 		assert(ns:request("DELETE", "pods/etcd-1"))
 		force_before_hooks(ns, "etcd-1")
-		local restarts = ns:await_pod("etcd-1", old).status.containerStatuses[1].restartCount
-		assert.is_true(restarts < 4, "the old container kept the state lock through " .. restarts .. " restarts")
+		ns:await_pod("etcd-1", old)
+		local wait = ns:get "pods/etcd-1".status.initContainerStatuses[1].state.terminated
+		local seconds = world.succeed("sh", "-c", 'echo $(($(date -d "$1" +%s) - $(date -d "$0" +%s)))', wait.startedAt, wait.finishedAt)
+		assert.is_true(tonumber(seconds) < 70, "the hook kept the old container running for " .. seconds)
 		assert.equal(before.ids, await_size(ns, writer, 3).ids)
 
 		release:submit { replicaCount = 1 }
@@ -142,13 +204,27 @@ kubernetes.describe("scaling", function(it)
 		release:apply(delayed_hooks(ns))
 		for i = 1, 3 do files[i] = ns:volume("data-etcd-" .. i - 1) .. "/delayed" end
 		local token = release:exec("etcd-0", "cat /var/run/secrets/kubernetes.io/serviceaccount/token")
-		release:run "helm uninstall etcd"
+		release:run "helm uninstall etcd; kubectl delete serviceaccount etcd"
 		local review = { apiVersion = "authentication.k8s.io/v1", kind = "TokenReview", spec = { token = token } }
 		ns:wait(function()
 			return not assert(ns.cluster.api("POST", "/apis/authentication.k8s.io/v1/tokenreviews", review)).status.authenticated
 		end, 30, "the token is rejected")
 		for _, file in ipairs(files) do ns:wait(function() return os.remove(file) end, 30, "a hook is due") end
 		ns:wait(function() return not assert(ns:get "pods").items[1] end, 15, "the pods have stopped")
+	end)
+
+	it("stops the old pods soon, although their release is installed again before their hooks begin", function(ns)
+		local release, files = chart.release(ns), {}
+		release:apply(delayed_hooks(ns))
+		local account = ns:get "serviceaccounts/etcd".metadata.uid
+		for i = 1, 3 do files[i] = ns:volume("data-etcd-" .. i - 1) .. "/delayed" end
+		local old = ns:get "pods/etcd-2"
+		release:run "helm uninstall etcd"
+		release:submit()
+		assert.equal(account, ns:get "serviceaccounts/etcd".metadata.uid)
+		for _, file in ipairs(files) do ns:wait(function() return os.remove(file) end, 30, "a hook is due") end
+		ns:wait(function() return (ns:get "pods/etcd-2" or { metadata = {} }).metadata.uid ~= old.metadata.uid end, 15, "etcd-2 has stopped")
+		await_size(ns, ns:writer "etcd", 3)
 	end)
 
 	it("removes no member while the pods may not list StatefulSets, names `replicas` as the cure, and starts no second cluster", function(ns)

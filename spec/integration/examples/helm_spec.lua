@@ -50,7 +50,8 @@ local function policy(objects, pod_ip)
 			return options
 		end
 	end
-	local env = { os = { getenv = function() return pod_ip end }, kubernetes = { endpoints = recorder "endpoints" } }
+	local env = { os = { getenv = function() return pod_ip end }, kubernetes = { endpoints = recorder "endpoints" },
+		tonumber = tonumber }
 	for _, name in ipairs { "directory", "s3", "gcs", "azure_blob" } do env[name] = recorder(name) end
 	return assert(load(objects.ConfigMap.data["policy.lua"], "policy.lua", "t", env))()
 end
@@ -89,6 +90,22 @@ describe("the chart's policy", function()
 		local objects = helm.render {}
 		assert.equal("0.0.0.0:2382", policy(objects, "10.1.2.3").keep.listen)
 		assert.equal("[::]:2382", policy(objects, "fd00::3").keep.listen)
+	end)
+
+	it("checks a peer by its certificate's name instead of a reverse lookup, with a flag that etcd's version knows", function()
+		local p = policy(helm.render { tls = TLS })
+		assert.equal(("%s-0.%s-headless.prod.svc.cluster.local"):format(NAME, NAME), p.etcd.extra.ETCD_PEER_CERT_ALLOWED_HOSTNAME)
+		for version, prefix in pairs { ["3.4.23"] = "--experimental-", ["3.6.4"] = "--experimental-", ["3.7.0"] = "--" } do
+			assert.same({ "etcd", prefix .. "peer-skip-client-san-verification" }, p.exec { version = version })
+		end
+		assert.same({ "etcd" }, p.exec {})
+	end)
+
+	it("leaves the check of peers to a user who has set it", function()
+		for _, name in ipairs { "ETCD_PEER_CERT_ALLOWED_CN", "ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION" } do
+			local p = policy(helm.render { tls = TLS, etcd = { extra = { [name] = "true" } } })
+			assert.same({ { "etcd" } }, { p.exec, p.etcd.extra.ETCD_PEER_CERT_ALLOWED_HOSTNAME })
+		end
 	end)
 
 	it("gets any text unchanged", function()
@@ -174,6 +191,7 @@ describe("the chart", function()
 		run { "sed", "-i", "-E", "s/^(version|appVersion): .*/\\1: 99.0.0/", here:path "next/Chart.yaml" }
 		local before = helm.render(EVERYTHING)
 		pod(before).containers[1].image = "etcd-bootstrap:99.0.0"
+		pod(before).initContainers[1].image = "etcd-bootstrap:99.0.0"
 		assert.same(before.StatefulSet.spec, helm.render(EVERYTHING, { chart = here:path "next" }).StatefulSet.spec)
 	end)
 

@@ -6,10 +6,10 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "etcd-bootstrap.labels" . | nindent 4 }}
-  {{- with .Values.serviceAccount.annotations }}
   annotations:
-    {{- include "etcd-bootstrap.strings" . | nindent 4 }}
-  {{- end }}
+    {{- /* Kept, because a stopping pod whose token is rejected waits much longer than one that has only lost its role. */}}
+    {{- $annotations := merge (dict) (.Values.serviceAccount.annotations | default dict) (dict "helm.sh/resource-policy" "keep") }}
+    {{- include "etcd-bootstrap.strings" $annotations | nindent 4 }}
 {{- end }}
 {{- if .Values.rbac.create }}
 ---

@@ -4,6 +4,7 @@
 {{- $files := include "etcd-bootstrap.files" . }}
 {{- $store := include "etcd-bootstrap.store" . }}
 {{- $storeSecret := and $store .Values.backup.existingSecret }}
+{{- $limits := dict "resources" (.Values.resources | default dict) "securityContext" (.Values.securityContext | default dict) | toYaml }}
 
 {{- $affinity := deepCopy (.Values.affinity | default dict) }}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $selector) }}
@@ -35,8 +36,8 @@ spec:
       labels:
         {{- include "etcd-bootstrap.strings" (merge (dict) $selector (.Values.podLabels | default dict)) | nindent 8 }}
       annotations:
-        {{- $checksum := dict "checksum/policy" (sha256sum $files) }}
-        {{- include "etcd-bootstrap.strings" (merge $checksum (.Values.podAnnotations | default dict)) | nindent 8 }}
+        {{- $annotations := dict "checksum/policy" (sha256sum $files) "kubectl.kubernetes.io/default-container" "etcd" }}
+        {{- include "etcd-bootstrap.strings" (merge $annotations (.Values.podAnnotations | default dict)) | nindent 8 }}
     spec:
       serviceAccountName: {{ include "etcd-bootstrap.serviceAccountName" . | quote }}
       automountServiceAccountToken: true
@@ -61,6 +62,23 @@ spec:
       securityContext:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+      initContainers:
+        # A pod that was deleted by force may still use the volume. Restarts would back off for minutes after it has ended.
+        - name: wait
+          image: {{ include "etcd-bootstrap.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command:
+            - sh
+            - -c
+            - |
+              lock=/data/etcd.state/supervisor.lock
+              if [ ! -e $lock ] || flock --shared --nonblock $lock true; then exit; fi
+              echo "waiting for the container of an earlier pod of this name to end"
+              flock --shared --timeout {{ int .Values.terminationGracePeriodSeconds }} $lock true || true
+          {{- $limits | nindent 10 }}
+          volumeMounts:
+            - name: data
+              mountPath: /data
       containers:
         - name: etcd
           image: {{ include "etcd-bootstrap.image" . | quote }}
@@ -127,12 +145,7 @@ spec:
               path: /readyz
               port: 2382
             {{- toYaml $probe | nindent 12 }}
-          {{- range $key := list "resources" "securityContext" }}
-          {{- with get $.Values $key }}
-          {{ $key }}:
-            {{- toYaml . | nindent 12 }}
-          {{- end }}
-          {{- end }}
+          {{- $limits | nindent 10 }}
           volumeMounts:
             - name: data
               mountPath: /data
