@@ -99,6 +99,7 @@ describe("the chart's policy", function()
 			assert.same({ "etcd", prefix .. "peer-skip-client-san-verification" }, p.exec { version = version })
 		end
 		assert.same({ "etcd" }, p.exec {})
+		assert.same({ "etcd" }, p.exec { version = "3.5.0", assumed_version = true }) -- `check` tries it on the installed etcd
 	end)
 
 	it("leaves the check of peers to a user who has set it", function()

@@ -55,7 +55,8 @@ return {
   -- etcd 3.6 accepts both flags, so each also suits the older binary during an upgrade.
   exec = function(config)
     local minor = tonumber((config.version or ""):match "^3%.(%d+)")
-    return { "etcd", minor and (minor < 7 and "--experimental-" or "--") .. "peer-skip-client-san-verification" }
+    if not minor or config.assumed_version then return { "etcd" } end
+    return { "etcd", (minor < 7 and "--experimental-" or "--") .. "peer-skip-client-san-verification" }
   end,
   {{- else }}
   exec = { "etcd" },
