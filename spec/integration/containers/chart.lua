@@ -62,17 +62,12 @@ function Release:set_image(name)
 	self:set { image = { repository = repository, tag = tag } }
 end
 
----Returns the guide's command that installs or upgrades the release.
-function Release:upgrade_command()
-	local command = chart.guide "Install the chart".sh[1]:match "^helm [^\n]+"
-	return (command:gsub("%-%-install etcd", "--install " .. self.name))
-end
-
 ---Installs or upgrades the release with further values, without waiting. Returns what Helm printed.
 ---@param values table|string|nil
 function Release:submit(values)
 	self:set(values or {})
-	return self:run(self:upgrade_command())
+	local command = chart.guide "Install the chart".sh[1]:match "^helm [^\n]+"
+	return self:run((command:gsub("%-%-install etcd", "--install " .. self.name)))
 end
 
 ---Like `submit`, and waits until every pod is updated and ready.

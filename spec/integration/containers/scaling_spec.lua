@@ -162,22 +162,19 @@ kubernetes.describe("scaling", function(it)
 		ns:verify(writer)
 	end)
 
-	it("refuses to scale down until every pod has the new service account", function(ns)
+	it("scales down while the service account changes, by an upgrade and by a rollback", function(ns)
 		local release = chart.release(ns)
 		release:apply()
-		local function assert_refused()
-			release:set { replicaCount = 1, serviceAccount = { name = "other" } }
-			local status, output = release:try(release:upgrade_command())
-			assert.not_equal(0, status)
-			assert.matches("lower replicaCount only after", output)
-			assert.equal(3, ns:get "statefulsets/etcd".spec.replicas)
+		local writer = ns:writer "etcd"
+		local before = await_size(ns, writer, 3)
+		release:submit { replicaCount = 1, serviceAccount = { name = "other" } }
+		assert_kept(before, await_size(ns, writer, 1))
+		for _, count in ipairs { 3, 1 } do
+			release:run "helm rollback etcd"
+			await_size(ns, writer, count)
+			ns:verify(writer)
 		end
-		assert_refused()
-		release:submit { replicaCount = 3 }
-		assert_refused()
-		ns:await_ready "etcd"
-		release:submit { replicaCount = 1 }
-		await_size(ns, ns:writer "etcd", 1)
+		assert_no_hook_failed(ns)
 	end)
 
 	it("keeps only surplus pods running, if pods are deleted by force before their hooks have read the list", function(ns)

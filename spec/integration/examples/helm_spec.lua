@@ -93,7 +93,7 @@ describe("the chart's policy", function()
 	end)
 
 	it("checks a peer by its certificate's name instead of a reverse lookup, with a flag that etcd's version knows", function()
-		local p = policy(helm.render { tls = TLS })
+		local p = policy(helm.render { tls = TLS, etcd = { extra = { ETCD_PEER_CERT_ALLOWED_CN = json.null } } })
 		assert.equal(("%s-0.%s-headless.prod.svc.cluster.local"):format(NAME, NAME), p.etcd.extra.ETCD_PEER_CERT_ALLOWED_HOSTNAME)
 		for version, prefix in pairs { ["3.4.23"] = "--experimental-", ["3.6.4"] = "--experimental-", ["3.7.0"] = "--" } do
 			assert.same({ "etcd", prefix .. "peer-skip-client-san-verification" }, p.exec { version = version })

@@ -36,24 +36,6 @@
 {{- end }}
 
 {{- if .Values.backup.enabled }}{{ include "etcd-bootstrap.validateBackup" . }}{{ end }}
-{{- include "etcd-bootstrap.validateScaleDown" . }}
-{{- end }}
-
-{{/* A pod with a former service account cannot read the replicas, so it would stop without retiring. */}}
-{{- define "etcd-bootstrap.validateScaleDown" -}}
-{{- $fullname := include "etcd-bootstrap.fullname" . }}
-{{- $account := include "etcd-bootstrap.serviceAccountName" . }}
-{{- $count := int .Values.replicaCount }}
-{{- $replicas := lookup "apps/v1" "StatefulSet" .Release.Namespace $fullname | dig "spec" "replicas" 0 | int }}
-{{- if and (gt $count 0) (lt $count $replicas) }}
-  {{- range until $replicas }}
-    {{- $pod := printf "%s-%d" $fullname . }}
-    {{- $current := lookup "v1" "Pod" $.Release.Namespace $pod | dig "spec" "serviceAccountName" $account }}
-    {{- if ne $current $account }}
-      {{- fail (printf "%s still has the service account %s; lower replicaCount only after every pod runs as %s" $pod $current $account) }}
-    {{- end }}
-  {{- end }}
-{{- end }}
 {{- end }}
 
 {{- define "etcd-bootstrap.validateBackup" -}}
