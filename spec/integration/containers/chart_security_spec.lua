@@ -30,7 +30,8 @@ kubernetes.describe("the chart", function(it)
 		assert.matches("^OK\n.*nothing", release:run(chart.guide "Install the chart".sh[2]))
 		assert.is_nil((etcd.members(writer.url, { ca = writer.tls.ca })))
 		release:run "tar -C pki -c app.crt app.key | kubectl exec -i etcd-1 -- tar -C /tmp -x"
-		local curl = ("curl -sS --cacert /secrets/tls/ca.crt https://etcd-0.etcd-headless.%s.svc.cluster.local:2380/version "):format(ns.name)
+		local curl = ("curl -sS --http1.1 --cacert /secrets/tls/ca.crt https://etcd-0.etcd-headless.%s.svc.cluster.local:2380/version ")
+			:format(ns.name)
 		assert.matches("etcdserver", release:exec("etcd-1", curl .. "--cert /secrets/tls/tls.crt --key /secrets/tls/tls.key"))
 		assert_refused(release, curl .. "--cert /tmp/app.crt --key /tmp/app.key", "bad certificate")
 
