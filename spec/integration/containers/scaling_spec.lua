@@ -187,8 +187,7 @@ kubernetes.describe("scaling", function(it)
 		ns:await_pod("etcd-1", old)
 		local wait = ns:get "pods/etcd-1".status.initContainerStatuses[1].state.terminated
 		local seconds = world.succeed("sh", "-c", 'echo $(($(date -d "$1" +%s) - $(date -d "$0" +%s)))', wait.startedAt, wait.finishedAt)
-		-- The hook waits for 90 s if the API server has already dropped the token from its cache. Its timeout is 180 s.
-		assert.is_true(tonumber(seconds) < 130, "the hook kept the old container running for " .. seconds)
+		assert.is_true(tonumber(seconds) < 70, "the hook kept the old container running for " .. seconds)
 		assert.equal(before.ids, await_size(ns, writer, 3).ids)
 
 		release:submit { replicaCount = 1 }
