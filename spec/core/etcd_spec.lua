@@ -486,13 +486,14 @@ describe("etcd.probe", function()
 	end)
 
 	it("gives a hurried target an eighth of the times", function()
-		local address = "127.44.1." .. #same
+		local address, began = "127.44.1." .. #same, task.now()
 		local p = probe { connect_timeout = 8, targets = { {
 			key = address, peer_url = "http://" .. address .. ":2380", client_url = "http://" .. address .. ":2379", hurried = true,
 		} } }
 		assert.equal("timeout", p[1].code)
-		local seconds = tonumber(p[1].why:match "connection timed out after (%S+) s")
-		assert.is_true(seconds >= 1 and seconds < 8, p[1].why) -- by the clock, on a machine that may have stood still
+		assert.is_true(task.now() - began >= 0.99) -- libcurl counts whole milliseconds
+		-- The message gives what was left of that second when the connection began.
+		assert.is_true(tonumber(p[1].why:match "connection timed out after (%S+) s") <= 1, p[1].why)
 	end)
 
 	for i, case in ipairs(same) do
