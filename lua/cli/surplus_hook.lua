@@ -5,6 +5,7 @@ local discovery = require "reconcile.observe.discovery"
 local exit = require "reconcile.exit"
 local log = require "core.log"
 local lookup = require "cloud.dns.lookup"
+local net = require "core.net"
 local plans = require "sdk.plan"
 local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
@@ -19,7 +20,7 @@ local LAST_ATTEMPT = 30 -- seconds before the timeout at which the hook stops wa
 local EXIT_TIMEOUT, POLL_INTERVAL = 20, 0.1 -- seconds
 local NO_RESPONSE = tables.set "timeout refused unreachable dns throttled http"
 local NO_LIST = "the member is kept, because discovery failed: "
-local DNS_TIMEOUT = 2 -- seconds
+local DNS_TIMEOUT, CONNECT_TIMEOUT = 2, 1 -- seconds
 
 -- For how many seconds a rejection does not show that this node stays. An API server that has just started responds
 -- with 401, and then briefly with 403. A pod that is deleted by force is unlisted at once and soon gets 401, but DNS
@@ -47,13 +48,31 @@ local function is_gone(host)
 	return found ~= nil and not found.records[1]
 end
 
+-- (waits) Returns this node's host name if DNS gives it to another pod, which may be waiting for the volume. That pod
+-- must respond, because a cached record may name a predecessor.
+local function name_taken_over(me)
+	local peer, client = net.url(me.peer_urls[1] or ""), net.url(me.client_urls[1] or "")
+	if not (peer and client) or net.address(peer.host) then return nil end
+	local found, resolved = lookup.addresses(peer.host, { timeout = DNS_TIMEOUT }), net.resolve(peer.host)
+	if not (found and found.records[1] and resolved) then return nil end
+	for _, record in ipairs(found.records) do
+		local address = net.address(record.value)
+		if tables.contains(resolved, address) or tables.contains(me.addresses, address) then return nil end
+	end
+	-- The client port, because a NetworkPolicy closes the peer port to a deleted pod.
+	local seconds, _, code = net.handshake(found.records[1].value, client.port, CONNECT_TIMEOUT)
+	return (seconds or code == "refused") and peer.host or nil
+end
+
 -- Returns a function of the facts, which returns why a node that its provider has rejected can stop, or nil.
 local function watch_rejection(run, seconds)
 	local deadline, is_surplus = task.now() + seconds, nil
 	return function(f)
 		if is_surplus == nil then is_surplus = confirm(run, f) end
 		if is_surplus ~= nil then return not is_surplus and surplus.STAYS or nil end
-		return not surplus.may_be_needed(f, is_gone, task.now() >= deadline) and NO_LIST .. f.inventory_why or nil
+		if not surplus.may_be_needed(f, is_gone, task.now() >= deadline) then return NO_LIST .. f.inventory_why end
+		local host = name_taken_over(f.me)
+		return host and "the member is kept, because another pod has taken over the host name " .. host
 	end
 end
 

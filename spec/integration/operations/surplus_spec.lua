@@ -1,6 +1,7 @@
 -- `leave --if-surplus` on real etcd. As under a kubelet, a node is stopped as soon as that command has ended.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
+local bind = require "spec.support.bind"
 local busted = require "busted"
 local kept = require "spec.integration.kept"
 local resizing = require "spec.integration.resizing"
@@ -103,7 +104,8 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 		return lines
 	end
 
-	-- Returns a function that starts c's hook with a provider, and with the host names that still resolve.
+	-- Returns a function that starts c's hook with a provider, and with the host names that its /etc/hosts has. With
+	-- `resolver`, that file replaces /etc/resolv.conf.
 	local function bootstrap(w)
 		local everyone = w:hosts("x", hosts(w, "a b c")) or busted.pending "no mount namespaces"
 		resizing.list(w, 3, "a b c")
@@ -111,10 +113,13 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 			w:boot(name, { verb = "supervise", wrap = everyone, etcd = BY_NAME, policy = resizing.keys(w, name) })
 		end
 		w:converge "a b c"
-		return function(discover, names)
-			local keys = resizing.keys(w, "c")
+		return function(discover, names, resolver)
+			local keys, wrap = resizing.keys(w, "c"), w:hosts("c", hosts(w, names))
 			keys.discover = discover
-			return w:beside("c", "leave", { "--if-surplus", wrap = w:hosts("c", hosts(w, names)), etcd = BY_NAME, policy = keys })
+			if resolver then
+				table.move({ "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', resolver }, 1, 4, #wrap + 1, wrap)
+			end
+			return w:beside("c", "leave", { "--if-surplus", wrap = wrap, etcd = BY_NAME, policy = keys })
 		end
 	end
 
@@ -141,5 +146,24 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 		assert.equal(0, denied:exit(20), denied:log())
 		assert.matches("the member is kept, because discovery failed: rejected", denied:log())
 		assert_waits_for_removal(w, start_hook(REJECTED:format "auth", "a c"))
+	end)
+
+	world.it("stops once another pod has its host name, but not for a stale record or an address in front of it", function(w)
+		if bind.missing() then busted.pending(bind.missing()) end
+		local start_hook, resolver = bootstrap(w), w.root .. "/resolv.conf"
+		world.write(resolver, "nameserver 127.0.0.1\n")
+		local function assert_hook(address, names, expected)
+			local zone = ("a A %s\nb A %s\nc A %s\n"):format(w:address "a", w:address "b", address)
+			local server = bind.start(w.root, { test = zone }, nil, 53)
+			local _ <close> = setmetatable({}, { __close = function() server:stop() end })
+			local hook = start_hook(REJECTED:format "denied", names, resolver)
+			assert.equal(0, hook:exit(30), hook:log())
+			assert.matches(expected, hook:log())
+		end
+		assert_hook(w:address "new", "c", "another pod has taken over the host name c.test")
+		assert_hook(w:address "c", "c", "because discovery failed")
+		assert_hook("192.0.2.3", "c", "because discovery failed")
+		assert_hook(w:address "proxy", "", "because discovery failed")
+		assert.equal("a b c", w:members "a".names)
 	end)
 end)
