@@ -7,6 +7,7 @@ local json = require "core.json"
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 local tables = require "util.tables"
+local takeover = require "operations.takeover"
 local world = require "spec.integration.world"
 local yaml = require "core.yaml"
 
@@ -175,6 +176,20 @@ describe("the chart", function()
 		assert.same({ true, true }, { policy(objects).discover.scale_down, policy(objects).keep.resize })
 		assert.same({ "etcd-bootstrap", "leave", "--if-surplus", "--override", "paused", "--timeout", "480s" },
 			pod(objects).containers[1].lifecycle.preStop.exec.command)
+	end)
+
+	it("makes a new pod wait only while a supervisor holds its volume", function()
+		local objects = helm.render {}
+		local command = pod(objects).initContainers[1].command
+		command[3] = command[3]:gsub("/data/", here:path "data/"):gsub("%-%-timeout %d+", "--timeout 0")
+		assert.equal("", run(command))
+		local state_dir = here:path(policy(objects).etcd.data_dir:sub(2) .. ".state")
+		run { "mkdir", "-p", state_dir }
+		do
+			local _ <close> = assert(takeover.offer(state_dir))
+			assert.matches("^waiting for the container", run(command))
+		end
+		assert.equal("", run(command))
 	end)
 
 	it("restarts the pods when the policy or a script changes", function()
