@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local discovery = require "reconcile.observe.discovery"
 local exit = require "reconcile.exit"
+local fs = require "core.fs"
 local log = require "core.log"
 local lookup = require "cloud.dns.lookup"
 local net = require "core.net"
@@ -21,6 +22,7 @@ local EXIT_TIMEOUT, POLL_INTERVAL = 20, 0.1 -- seconds
 local NO_RESPONSE = tables.set "timeout refused unreachable dns throttled http"
 local NO_LIST = "the member is kept, because discovery failed: "
 local DNS_TIMEOUT, CONNECT_TIMEOUT = 2, 1 -- seconds
+local DNS_CACHE_TIME = 60 -- seconds: 30 in CoreDNS, and 30 more in a node's cache
 
 -- For how many seconds a rejection does not show that this node stays. An API server that has just started responds
 -- with 401, and then briefly with 403. A pod that is deleted by force is unlisted at once and soon gets 401, but DNS
@@ -48,9 +50,11 @@ local function is_gone(host)
 	return found ~= nil and not found.records[1]
 end
 
--- (waits) Returns this node's host name if DNS gives it to another pod, which may be waiting for the volume. That pod
--- must respond, because a cached record may name a predecessor.
+-- (waits) Returns this node's host name if DNS gives it to another pod, which may be waiting for the volume. A cached
+-- record may name a predecessor, so this pod must be older than such a record, and the address must respond.
 local function name_taken_over(me)
+	local hosts = fs.stat "/etc/hosts" -- the kubelet writes it for each new container
+	if not hosts or task.time() - hosts.mtime < DNS_CACHE_TIME then return nil end
 	local peer, client = net.url(me.peer_urls[1] or ""), net.url(me.client_urls[1] or "")
 	if not (peer and client) or net.address(peer.host) then return nil end
 	local found, resolved = lookup.addresses(peer.host, { timeout = DNS_TIMEOUT }), net.resolve(peer.host)

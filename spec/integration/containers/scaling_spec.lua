@@ -11,6 +11,7 @@ local world = require "spec.integration.world"
 
 local SEED = tonumber(os.getenv "SEED") or 1
 local STEPS = 5
+local READ_TOKEN = "cat /var/run/secrets/kubernetes.io/serviceaccount/token"
 local GUIDE = world.read "docs/guides/kubernetes.md"
 
 local function names(count)
@@ -62,6 +63,13 @@ end
 
 local function force_before_hooks(ns, pods)
 	for _, file in pairs(force_while_delayed(ns, pods)) do assert(os.remove(file)) end
+end
+
+local function await_rejection(ns, token)
+	local review = { apiVersion = "authentication.k8s.io/v1", kind = "TokenReview", spec = { token = token } }
+	ns:wait(function()
+		return not assert(ns.cluster.api("POST", "/apis/authentication.k8s.io/v1/tokenreviews", review)).status.authenticated
+	end, 30, "the token is rejected")
 end
 
 kubernetes.describe("scaling", function(it)
@@ -182,8 +190,11 @@ kubernetes.describe("scaling", function(it)
 		release:apply(delayed_hooks(ns))
 		local writer = ns:writer "etcd"
 		local before, old = await_size(ns, writer, 3), ns:get "pods/etcd-1"
+		local token = release:exec("etcd-1", READ_TOKEN)
 		assert(ns:request("DELETE", "pods/etcd-1"))
-		force_before_hooks(ns, "etcd-1")
+		local delay = force_while_delayed(ns, "etcd-1")["etcd-1"]
+		await_rejection(ns, token)
+		assert(os.remove(delay))
 		ns:await_pod("etcd-1", old)
 		local wait = ns:get "pods/etcd-1".status.initContainerStatuses[1].state.terminated
 		local seconds = world.succeed("sh", "-c", 'echo $(($(date -d "$1" +%s) - $(date -d "$0" +%s)))', wait.startedAt, wait.finishedAt)
@@ -200,12 +211,9 @@ kubernetes.describe("scaling", function(it)
 		local release, files = chart.release(ns), {}
 		release:apply(delayed_hooks(ns))
 		for i = 1, 3 do files[i] = ns:volume("data-etcd-" .. i - 1) .. "/delayed" end
-		local token = release:exec("etcd-0", "cat /var/run/secrets/kubernetes.io/serviceaccount/token")
+		local token = release:exec("etcd-0", READ_TOKEN)
 		release:run "helm uninstall etcd; kubectl delete serviceaccount etcd"
-		local review = { apiVersion = "authentication.k8s.io/v1", kind = "TokenReview", spec = { token = token } }
-		ns:wait(function()
-			return not assert(ns.cluster.api("POST", "/apis/authentication.k8s.io/v1/tokenreviews", review)).status.authenticated
-		end, 30, "the token is rejected")
+		await_rejection(ns, token)
 		for _, file in ipairs(files) do ns:wait(function() return os.remove(file) end, 30, "a hook is due") end
 		ns:wait(function() return not assert(ns:get "pods").items[1] end, 15, "the pods have stopped")
 	end)

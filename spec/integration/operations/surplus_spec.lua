@@ -105,7 +105,7 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 	end
 
 	-- Returns a function that starts c's hook with a provider, and with the host names that its /etc/hosts has. With
-	-- `resolver`, that file replaces /etc/resolv.conf.
+	-- `age`, that file is so many seconds old, and the hook asks the name server at 127.0.0.1.
 	local function bootstrap(w)
 		local everyone = w:hosts("x", hosts(w, "a b c")) or busted.pending "no mount namespaces"
 		resizing.list(w, 3, "a b c")
@@ -113,10 +113,13 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 			w:boot(name, { verb = "supervise", wrap = everyone, etcd = BY_NAME, policy = resizing.keys(w, name) })
 		end
 		w:converge "a b c"
-		return function(discover, names, resolver)
+		return function(discover, names, age)
 			local keys, wrap = resizing.keys(w, "c"), w:hosts("c", hosts(w, names))
 			keys.discover = discover
-			if resolver then
+			if age then
+				local resolver = w.root .. "/resolv.conf"
+				world.write(resolver, "nameserver 127.0.0.1\n")
+				world.succeed("touch", "-d", age .. " seconds ago", w:machine "c".dir .. "/hosts")
 				table.move({ "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', resolver }, 1, 4, #wrap + 1, wrap)
 			end
 			return w:beside("c", "leave", { "--if-surplus", wrap = wrap, etcd = BY_NAME, policy = keys })
@@ -150,20 +153,20 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 
 	world.it("stops once another pod has its host name, but not for a stale record or an address in front of it", function(w)
 		if bind.missing() then busted.pending(bind.missing()) end
-		local start_hook, resolver = bootstrap(w), w.root .. "/resolv.conf"
-		world.write(resolver, "nameserver 127.0.0.1\n")
-		local function assert_hook(address, names, expected)
+		local start_hook = bootstrap(w)
+		local function assert_hook(address, names, age, expected)
 			local zone = ("a A %s\nb A %s\nc A %s\n"):format(w:address "a", w:address "b", address)
 			local server = bind.start(w.root, { test = zone }, nil, 53)
 			local _ <close> = setmetatable({}, { __close = function() server:stop() end })
-			local hook = start_hook(REJECTED:format "denied", names, resolver)
+			local hook = start_hook(REJECTED:format "denied", names, age)
 			assert.equal(0, hook:exit(30), hook:log())
 			assert.matches(expected, hook:log())
 		end
-		assert_hook(w:address "new", "c", "another pod has taken over the host name c.test")
-		assert_hook(w:address "c", "c", "because discovery failed")
-		assert_hook("192.0.2.3", "c", "because discovery failed")
-		assert_hook(w:address "proxy", "", "because discovery failed")
+		assert_hook(w:address "new", "c", 60, "another pod has taken over the host name c.test")
+		assert_hook(w:address "reused", "c", 0, "because discovery failed")
+		assert_hook(w:address "c", "c", 60, "because discovery failed")
+		assert_hook("192.0.2.3", "c", 60, "because discovery failed")
+		assert_hook(w:address "proxy", "", 60, "because discovery failed")
 		assert.equal("a b c", w:members "a".names)
 	end)
 end)
