@@ -53,7 +53,8 @@ local function fire(life, list, command, pattern)
 		scripts[i]()
 		world.wait(function()
 			local journal = node:journal():sub(offsets[i])
-			return journal:find(pattern) and journal:find(job(scheduler.ended, command)), journal:sub(1, 4000)
+			local without_etcd = journal:gsub('[^\n]*{"level":[^\n]*\n', "")
+			return journal:find(pattern) and journal:find(job(scheduler.ended, command)), without_etcd:sub(1, 4000)
 		end, 30, ("%s on %s logs %s, and ends"):format(command, node.name, pattern))
 	end
 end
