@@ -17,11 +17,15 @@ local POLICY = manual.block(RUN_GUIDE, "discover")
 ---@field ended string  the pattern that the journal has after a run
 ---@field failed string  the pattern that it has before that, if the run has failed
 
+local DROP_IN = "/etc/systemd/system/etcd-JOB.timer.d/now.conf"
+
+-- A reload fires the other jobs' drop-ins again, and a job that is still running ignores its timer. So a job reloads
+-- systemd only the first time.
 ---@type Scheduler
 local SYSTEMD = {
-	fire = manual.save("/etc/systemd/system/etcd-JOB.timer.d/now.conf",
-		"[Timer]\nOnActiveSec=1s\nAccuracySec=1ms\nRandomizedDelaySec=0\n")
-		.. "systemctl stop etcd-JOB.timer; systemctl daemon-reload; systemctl start etcd-JOB.timer",
+	fire = "systemctl stop etcd-JOB.timer\nif [ ! -e " .. DROP_IN .. " ]; then\n"
+		.. manual.save(DROP_IN, "[Timer]\nOnActiveSec=1s\nAccuracySec=1ms\nRandomizedDelaySec=0\n")
+		.. "systemctl daemon-reload\nfi\nsystemctl start etcd-JOB.timer",
 	ended = "F[%l ]+ etcd%-maintenance@JOB%.service", -- Finished, or Failed to start
 	failed = "etcd%-maintenance@JOB%.service: Failed with result",
 }
