@@ -152,7 +152,7 @@ return {
 			"integration/launch/lost_database" },
 	},
 	{
-		name = "lifecycle", jobs_per_core = 2,
+		name = "lifecycle", jobs_per_core = 1,
 		about = "every shipped unit, job and user data on whole nodes, through reboots, a lost disk and a replacement",
 		needs = { deps = { "lifecycle" }, debian = { "13 --bootable" }, go = { "metadata-mock" },
 			python = { "moto", "ansible" }, conda = { "opentofu" }, make = { "deb", "tar" } },
