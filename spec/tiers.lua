@@ -53,6 +53,12 @@ return {
 			"tools/tools", "launch/sample_output", "integration/incidents/incomplete_data",
 			"integration/incidents/other_user", "templates/jobs", "docs/units", "supervisor/jobs/termination_hook",
 			"templates/guard", "core/links", "tools/runner", "cli/commands/check",
+			"providers/kubernetes_scale_down", "testing/cluster", "providers/clouds", "cli/main", "report/tls", "tls/renewal",
+			"etcd/certificates", "standing/marker", "restore/recovery/ranking", "cli/commands/init", "recording/record",
+			"config/hidden_files", "cloud/aws/identity/secrets", "cli/help", "etcd/storage/partial_loss", "restore/key_copy",
+			"standing/orders", "reconcile/approval", "config/store_names", "reconcile/observe/comparison",
+			"config/ineffective", "cloud/aws/api/exchange", "report/transcripts", "providers/gcp", "config/legacy",
+			"cli/diagnose/checks",
 		},
 		commands = {
 			in_user_namespace(65536, { "etcd/fstab", "reconcile/replacing", "supervisor/supervising", "backup/schedule",
