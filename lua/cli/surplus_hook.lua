@@ -47,7 +47,7 @@ end
 -- (waits) Asks DNS itself, because a pod has its own name in /etc/hosts, and a failure must not pass for an answer.
 local function is_gone(host)
 	local found = lookup.addresses(host, { timeout = DNS_TIMEOUT })
-	return found ~= nil and not found.records[1]
+	return found and not found.records[1]
 end
 
 -- (waits) Returns this node's host name if DNS gives it to another pod, which may be waiting for the volume. A cached

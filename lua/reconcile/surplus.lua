@@ -38,7 +38,7 @@ end
 ---Returns whether a node whose provider rejects it should keep running. A pod that was deleted by force loses its host
 ---name for good. If the other members have lost theirs too, the cluster is being uninstalled.
 ---@param f Facts
----@param is_gone fun(host: string): boolean  whether DNS says that a host name has no address
+---@param is_gone fun(host: string): boolean?  whether a host name has no address, or nil if DNS does not say
 ---@param overdue boolean  the rejection has lasted too long for a restart of the API server
 ---@return boolean
 function surplus.may_be_needed(f, is_gone, overdue)
@@ -47,7 +47,7 @@ function surplus.may_be_needed(f, is_gone, overdue)
 		local host = host_name(probe.peer_url)
 		return host ~= nil and host ~= own and not is_gone(host)
 	end)
-	return has_peer and (not overdue or own ~= nil and is_gone(own))
+	return has_peer and (not overdue or own ~= nil and is_gone(own) ~= false)
 end
 
 ---Returns the next step of a node that has been surplus. Only a list with a desired size shows that it no longer is.

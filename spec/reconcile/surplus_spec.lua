@@ -36,16 +36,22 @@ describe("a surplus node", function()
 end)
 
 describe("a node that its provider rejects", function()
-	local function needed(hosts, gone, overdue)
+	local function needed(hosts, gone, overdue, unanswered)
 		local f = { me = { peer_urls = { ("http://%s:2380"):format(hosts[1]) } }, probes = {} }
 		for _, host in ipairs(hosts) do f.probes[host] = { peer_url = ("http://%s:2380"):format(host) } end
-		return surplus.may_be_needed(f, function(host) return gone:find(host, 1, true) ~= nil end, overdue)
+		return surplus.may_be_needed(f, function(host)
+			if unanswered and unanswered:find(host, 1, true) then return nil end
+			return gone:find(host, 1, true) ~= nil
+		end, overdue)
 	end
 
 	for _, case in ipairs {
 		{ "keeps running while the API server may be restarting", true, { "c", "a", "b" }, "", false },
 		{ "stops after that if it has its host name", false, { "c", "a", "b" }, "b", true },
 		{ "keeps running without its host name", true, { "c", "a", "b" }, "b c", true },
+		{ "keeps running while DNS does not respond", true, { "c", "a", "b" }, "", true, "a b c" },
+		{ "stops after that if only the others' lookups fail", false, { "c", "a", "b" }, "", true, "a b" },
+		{ "stops after that if it has an IP address", false, { "192.0.2.3", "a" }, "", true, "a" },
 		{ "stops at once if no other member has a host name", false, { "c", "a", "b" }, "a b", false },
 		{ "stops at once if it is the only member", false, { "c" }, "", false },
 		{ "stops at once if the members have IP addresses", false, { "192.0.2.3", "192.0.2.1" }, "", false },

@@ -105,7 +105,7 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 	end
 
 	-- Returns a function that starts c's hook with a provider, and with the host names that its /etc/hosts has. With
-	-- `age`, that file is so many seconds old, and the hook asks the name server at 127.0.0.1.
+	-- `age`, that file is so many seconds old, and the hook asks the name server at 127.0.0.1. Otherwise none responds.
 	local function bootstrap(w)
 		local everyone = w:hosts("x", hosts(w, "a b c")) or busted.pending "no mount namespaces"
 		resizing.list(w, 3, "a b c")
@@ -116,12 +116,11 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 		return function(discover, names, age)
 			local keys, wrap = resizing.keys(w, "c"), w:hosts("c", hosts(w, names))
 			keys.discover = discover
-			if age then
-				local resolver = w.root .. "/resolv.conf"
-				world.write(resolver, "nameserver 127.0.0.1\n")
-				world.succeed("touch", "-d", age .. " seconds ago", w:machine "c".dir .. "/hosts")
-				table.move({ "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', resolver }, 1, 4, #wrap + 1, wrap)
-			end
+			local server = age and "127.0.0.1" or w:address "nowhere"
+			local resolver = ("%s/resolv.%s"):format(w.root, server)
+			world.write(resolver, ("nameserver %s\n"):format(server))
+			if age then world.succeed("touch", "-d", age .. " seconds ago", w:machine "c".dir .. "/hosts") end
+			table.move({ "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', resolver }, 1, 4, #wrap + 1, wrap)
 			return w:beside("c", "leave", { "--if-surplus", wrap = wrap, etcd = BY_NAME, policy = keys })
 		end
 	end
@@ -142,22 +141,33 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 		assert_waits_for_removal(w, start_hook(UNLISTED:format "c", "a c"))
 	end)
 
-	world.it("waits while it is rejected and no name server responds, after status 403 only briefly", function(w)
+	local function name_server(w, address)
+		local zone = ("a A %s\nb A %s\nc A %s\n"):format(w:address "a", w:address "b", address)
+		local server = bind.start(w.root, { test = zone }, nil, 53)
+		return setmetatable({}, { __close = function() server:stop() end })
+	end
+
+	world.it("waits while it is rejected, after status 403 only until a name server has confirmed its name", function(w)
+		if bind.missing() then busted.pending(bind.missing()) end
 		local start_hook = bootstrap(w)
-		local denied = start_hook(REJECTED:format "denied", "c")
+		local _ <close> = name_server(w, w:address "c")
+		local without_dns = start_hook(REJECTED:format "denied", "a c")
+		without_dns:says("wait: ", 10)
+		local unauthorized = start_hook(REJECTED:format "auth", "a c", 0)
+		unauthorized:says("wait: ", 10)
+		local denied = start_hook(REJECTED:format "denied", "a c", 0)
 		denied:says("wait: ", 10)
 		assert.equal(0, denied:exit(20), denied:log())
 		assert.matches("the member is kept, because discovery failed: rejected", denied:log())
-		assert_waits_for_removal(w, start_hook(REJECTED:format "auth", "a c"))
+		assert_waits_for_removal(w, without_dns)
+		assert_waits_for_removal(w, unauthorized)
 	end)
 
 	world.it("stops once another pod has its host name, but not for a stale record or an address in front of it", function(w)
 		if bind.missing() then busted.pending(bind.missing()) end
 		local start_hook = bootstrap(w)
 		local function assert_hook(address, names, age, expected)
-			local zone = ("a A %s\nb A %s\nc A %s\n"):format(w:address "a", w:address "b", address)
-			local server = bind.start(w.root, { test = zone }, nil, 53)
-			local _ <close> = setmetatable({}, { __close = function() server:stop() end })
+			local _ <close> = name_server(w, address)
 			local hook = start_hook(REJECTED:format "denied", names, age)
 			assert.equal(0, hook:exit(30), hook:log())
 			assert.matches(expected, hook:log())
