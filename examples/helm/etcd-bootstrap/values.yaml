@@ -4,7 +4,8 @@
 replicaCount: 3
 
 # etcd may take 120 s to stop. A surplus pod has the rest of this time, at least 120 s, to remove its member.
-terminationGracePeriodSeconds: 300
+# That must outlast a partition, and the two minutes that etcd's connections may then take to recover.
+terminationGracePeriodSeconds: 600
 
 image:
   repository: etcd-bootstrap

@@ -11,9 +11,10 @@ local world = require "spec.integration.world"
 local kubelets = {}
 
 kubelets.NODES = { "node-1", "node-2", "node-3" }
+kubelets.PODS = "10.244.0.0/16"
 kubelets.PROGRAMS = isolated.cache .. "/conda/cluster/bin"
 
-local CONTROL, SERVICES, PODS = nodes.SUBNET .. ".10", "10.96.0.0/16", "10.244.0.0/16"
+local CONTROL, SERVICES = nodes.SUBNET .. ".10", "10.96.0.0/16"
 local URL, TOKEN = "https://" .. CONTROL .. ":6443", "admin-token"
 local SERVERS = isolated.cache .. "/conda/kubernetes/bin"
 local CA = "/certs/apiserver.crt" -- below the directory that the nodes share
@@ -32,7 +33,8 @@ local CONTROL_PLANE = {
 	coredns = "/mnt/programs/coredns -conf /etc/Corefile",
 }
 
-local PROXY = "/mnt/servers/kube-proxy --conntrack-max-per-core=0 --oom-score-adj=0 --cluster-cidr=" .. PODS .. KUBECONFIG
+local PROXY = "/mnt/servers/kube-proxy --conntrack-max-per-core=0 --oom-score-adj=0 --cluster-cidr=" .. kubelets.PODS
+	.. KUBECONFIG
 local KUBELET = "/mnt/servers/kubelet --config=/etc/kubelet.json --node-ip=%s --cluster-domain=%s" .. KUBECONFIG
 
 -- As with kubeadm, records have a TTL of 30 s, and CoreDNS does not cache the cluster's own.

@@ -6,11 +6,14 @@ local assert = require "luassert"
 local chart = require "spec.integration.containers.chart"
 local cluster = require "spec.integration.cluster"
 local http = require "core.http"
+local kubelets = require "spec.integration.containers.kubelets"
 local kubernetes = require "spec.integration.containers.kubernetes"
+local task = require "core.task"
 local world = require "spec.integration.world"
 
 local SEED = tonumber(os.getenv "SEED") or 1
 local STEPS = 5
+local PARTITION = 300 -- seconds; the guide promises that a scale-down outlasts this
 local READ_TOKEN = "cat /var/run/secrets/kubernetes.io/serviceaccount/token"
 local GUIDE = world.read "docs/guides/kubernetes.md"
 
@@ -70,6 +73,17 @@ local function await_rejection(ns, token)
 	ns:wait(function()
 		return not assert(ns.cluster.api("POST", "/apis/authentication.k8s.io/v1/tokenreviews", review)).status.authenticated
 	end, 30, "the token is rejected")
+end
+
+-- Drops the packets between a pod and all other pods, until the returned value is closed.
+local function isolate(ns, pod)
+	local function change(command)
+		ns:on_node(pod.spec.nodeName, ([[set -e -- %s %s %s
+			iptables -t raw $1 PREROUTING -s $2 -d $3 -j DROP
+			iptables -t raw $1 PREROUTING -s $3 -d $2 -j DROP]]):format(command, pod.status.podIP, kubelets.PODS))
+	end
+	change "--insert"
+	return setmetatable({}, { __close = function() change "--delete" end })
 end
 
 kubernetes.describe("scaling", function(it)
@@ -145,6 +159,21 @@ kubernetes.describe("scaling", function(it)
 		await_hooks(ns, "etcd-1 etcd-2")
 		ns:run "kubectl delete pod etcd-1 etcd-2 --grace-period=0 --force; kubectl delete pod etcd-0"
 		ns:await_pod("etcd-0", old)
+		assert_kept(before, ns:await_members(writer, names(1), 180))
+		ns:verify(writer)
+	end)
+
+	it("reaches one member under TLS after a long partition, although the surplus pods are deleted by force", function(ns)
+		local release = chart.release(ns)
+		local writer = release:apply_with_tls()
+		local before = await_size(ns, writer, 3)
+		do
+			local _ <close>, healed = isolate(ns, ns:get "pods/etcd-0"), task.now() + PARTITION
+			release:submit { replicaCount = 1 }
+			await_hooks(ns, "etcd-1 etcd-2")
+			ns:run "kubectl delete pod etcd-1 etcd-2 --grace-period=0 --force"
+			task.sleep(healed - task.now())
+		end
 		assert_kept(before, ns:await_members(writer, names(1), 180))
 		ns:verify(writer)
 	end)

@@ -172,10 +172,16 @@ describe("the chart", function()
 	end)
 
 	it("gives a surplus pod the time to retire that etcd does not need to stop", function()
-		local objects = helm.render { terminationGracePeriodSeconds = 600 }
+		local objects = helm.render { terminationGracePeriodSeconds = 900 }
 		assert.same({ true, true }, { policy(objects).discover.scale_down, policy(objects).keep.resize })
-		assert.same({ "etcd-bootstrap", "leave", "--if-surplus", "--override", "paused", "--timeout", "480s" },
+		assert.same({ "etcd-bootstrap", "leave", "--if-surplus", "--override", "paused", "--timeout", "780s" },
 			pod(objects).containers[1].lifecycle.preStop.exec.command)
+	end)
+
+	it("keeps a surplus pod for eight minutes by default, as the guide's own hook does", function()
+		local spec, guide = pod(helm.render {}), world.read "docs/guides/kubernetes.md"
+		assert.same({ "480s", "8m" }, { spec.containers[1].lifecycle.preStop.exec.command[7], guide:match '"%-%-timeout", "(%w+)"' })
+		assert.equal(spec.terminationGracePeriodSeconds, tonumber(guide:match "GracePeriodSeconds` to (%d+)"))
 	end)
 
 	it("makes a new pod wait only while a supervisor holds its volume", function()
