@@ -74,9 +74,7 @@ local function watch_rejection(run, seconds)
 	return function(f)
 		if is_surplus == nil then is_surplus = confirm(run, f) end
 		if is_surplus ~= nil then return not is_surplus and surplus.STAYS or nil end
-		if not surplus.may_be_needed(f, is_gone, task.now() >= deadline) then return NO_LIST .. f.inventory_why end
-		local host = name_taken_over(f.me)
-		return host and "the member is kept, because another pod has taken over the host name " .. host
+		return not surplus.may_be_needed(f, is_gone, task.now() >= deadline) and NO_LIST .. f.inventory_why or nil
 	end
 end
 
@@ -98,7 +96,8 @@ local function await_retirement(policy, options, decide)
 		if reason then plan = plans.of("standby", reason) end
 		done = plan.action == "standby"
 		if done or plan.action == "wait" then return plan end
-		if f.resize and f.me.running and takeover.offered(policy.state_dir) then
+		local only_by_hook = f.paused and run.overrides.paused
+		if f.resize and f.me.running and not only_by_hook and takeover.offered(policy.state_dir) then
 			return plans.wait "waiting for the supervisor to retire the local member"
 		end
 		return plans.of("standby", "no supervisor can retire the local member, so this command removes it")
@@ -133,7 +132,10 @@ function surplus_hook.run(policy, options)
 	local deadline, removed = task.now() + (options.timeout or policy.timeout), false
 	local function decide(f)
 		removed = surplus.is_removed(f)
-		return surplus.decide(f)
+		local plan = surplus.decide(f)
+		local host = plan.action ~= "standby" and not f.inventory and name_taken_over(f.me)
+		return host and plans.of("standby", "the member is kept, because another pod has taken over the host name " .. host)
+			or plan
 	end
 	local status = await_retirement(policy, options, decide)
 	if not status then

@@ -4,7 +4,7 @@
 replicaCount: 3
 
 # etcd may take 120 s to stop. A surplus pod has the rest of this time, at least 120 s, to remove its member.
-# That must outlast a partition, and the two minutes that etcd's connections may then take to recover.
+# That must outlast a partition, and the recovery of etcd's connections, which can take over two minutes.
 terminationGracePeriodSeconds: 600
 
 image:

@@ -199,6 +199,24 @@ kubernetes.describe("scaling", function(it)
 		ns:verify(writer)
 	end)
 
+	it("stops pods that were deleted by force during their hooks, once the scale-down is undone", function(ns)
+		local release = chart.release(ns)
+		release:apply()
+		local writer = ns:writer "etcd"
+		local before = await_size(ns, writer, 3)
+		do
+			local _ <close> = isolate(ns, ns:get "pods/etcd-0") -- so that no member can be removed meanwhile
+			release:submit { replicaCount = 1 }
+			await_hooks(ns, "etcd-1 etcd-2")
+			ns:run "kubectl delete pod etcd-1 etcd-2 --grace-period=0 --force"
+			release:submit { replicaCount = 3 }
+			for pod in ("etcd-1 etcd-2"):gmatch "%S+" do ns:await_pod(pod) end
+			ns:await_writes(writer)
+		end
+		assert.equal(before.ids, await_size(ns, writer, 3).ids)
+		ns:verify(writer)
+	end)
+
 	it("scales down while the service account changes, by an upgrade and by a rollback", function(ns)
 		local release = chart.release(ns)
 		release:apply()

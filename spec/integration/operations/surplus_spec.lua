@@ -51,6 +51,20 @@ describe("leave --if-surplus", function()
 		w:converge "a b c"
 	end)
 
+	world.it("does not wait for a paused supervisor, if the pause is overridden", function(w)
+		resizing.bootstrap(w, "a b c")
+		assert.equal(0, w:beside("c", "pause", { policy = resizing.keys(w, "c") }):exit(30))
+		resizing.list(w, 2, "a b", "c", true)
+		local function hook(...) return w:beside("c", "leave", { policy = resizing.keys(w, "c"), "--if-surplus", ... }) end
+		local waiting = hook()
+		waiting:says "waiting for the supervisor"
+		local overriding = hook("--override", "paused", "--timeout", "1h")
+		assert.equal(0, overriding:exit(30), overriding:log())
+		assert.not_matches("waiting for the supervisor", overriding:log())
+		assert.equal("a b", w:members "a".names)
+		waiting:exit(30)
+	end)
+
 	world.it("keeps the member of a node that stays, and of a cluster that is scaled to zero", function(w)
 		resizing.bootstrap(w, "a b c")
 		local members = w:members "a".ids
@@ -89,6 +103,14 @@ end)
 describe("leave --if-surplus on a pod that the provider rejects", function()
 	local BY_NAME = { address = 'function(instance) return instance.id .. ".test" end' }
 	local REJECTED = 'function() return nil, "rejected", %q end'
+	local REJECTED_LATER = [[(function()
+		local calls, own = 0, { id = "c", address = "127.0.0.1", state = "leaving", surplus = true }
+		return function()
+			calls = calls + 1
+			if calls == 1 then return { self = "c", instances = { own }, desired = 2, complete = true } end
+			return nil, "rejected", "auth"
+		end
+	end)()]]
 	local UNLISTED = [[function(ask)
 		if not ask.part then return nil, "this pod is not listed", "conflict" end
 		local list = { self = false, instances = { { id = "a", address = "127.0.0.1" } }, complete = true, scaled_away = {} }
@@ -166,11 +188,14 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 	world.it("stops once another pod has its host name, but not for a stale record or an address in front of it", function(w)
 		if bind.missing() then busted.pending(bind.missing()) end
 		local start_hook = bootstrap(w)
-		local function assert_hook(address, names, age, expected)
+		local function assert_hook(address, names, age, expected, discover)
 			local _ <close> = name_server(w, address)
-			local hook = start_hook(REJECTED:format "denied", names, age)
+			local hook = start_hook(discover or REJECTED:format "denied", names, age)
 			assert.equal(0, hook:exit(30), hook:log())
 			assert.matches(expected, hook:log())
+		end
+		for _, discover in ipairs { REJECTED:format "denied", REJECTED_LATER, UNLISTED:format "c" } do
+			assert_hook(w:address "new", "a c", 60, "another pod has taken over the host name c.test", discover)
 		end
 		assert_hook(w:address "new", "c", 60, "another pod has taken over the host name c.test")
 		assert_hook(w:address "reused", "c", 0, "because discovery failed")
