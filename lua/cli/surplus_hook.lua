@@ -1,6 +1,7 @@
 -- `leave --if-surplus`, a pod's preStop hook: keeps a surplus instance running until its member has been removed.
 -- reconcile/surplus.lua decides the steps.
 -- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
 local discovery = require "reconcile.observe.discovery"
 local exit = require "reconcile.exit"
 local fs = require "core.fs"
@@ -99,6 +100,10 @@ local function await_retirement(policy, options, decide)
 		local only_by_hook = f.paused and run.overrides.paused
 		if f.resize and f.me.running and not only_by_hook and takeover.offered(policy.state_dir) then
 			return plans.wait "waiting for the supervisor to retire the local member"
+		end
+		-- Hooks share no lock, so each may count on the others' votes. Only among healthy voters is every order safe.
+		if f.me.running and f.cluster and #clusters.working_voters(f) < #clusters.voters(f.cluster) then
+			return plans.wait "waiting for all voters to be healthy, because other members may be leaving too"
 		end
 		return plans.of("standby", "no supervisor can retire the local member, so this command removes it")
 	end

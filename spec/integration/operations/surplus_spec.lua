@@ -65,6 +65,25 @@ describe("leave --if-surplus", function()
 		waiting:exit(30)
 	end)
 
+	world.it("removes no running member early while another is down, because several hooks could do so at once", function(w)
+		resizing.bootstrap(w, "a b c d e")
+		for name in ("b c d e"):gmatch "%S+" do
+			assert.equal(0, w:beside(name, "pause", { policy = resizing.keys(w, name) }):exit(30))
+		end
+		w:lead("b", "a b c d e")
+		w:stop "a"
+		resizing.list(w, 2, "a b", "c d e", true)
+		local hooks = {}
+		for name, keep in pairs { c = resizing.keys(w, "c").keep, d = resizing.keys(w, "d").keep, e = "{}" } do
+			hooks[name] = w:beside(name, "leave", { "--if-surplus", "--override", "paused", policy = { keep = keep } })
+		end
+		for _, hook in pairs(hooks) do hook:says("waiting for all voters to be healthy", 10) end
+		assert.equal("a b c d e", w:members "b".names)
+		resizing.start(w, "a")
+		for _, hook in pairs(hooks) do assert.equal(0, hook:exit(60), hook:log()) end
+		w:converge "a b"
+	end)
+
 	world.it("keeps the member of a node that stays, and of a cluster that is scaled to zero", function(w)
 		resizing.bootstrap(w, "a b c")
 		local members = w:members "a".ids
