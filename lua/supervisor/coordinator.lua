@@ -4,6 +4,7 @@
 -- resigns only once a node that can offers to take over, so the role stays where it is during an outage of either.
 -- Backups come first: a node that has a store, or would replace one that has, offers only if it can use it.
 -- A scaled-away member is about to stop, and must be evicted before that, so any node with a list can replace it.
+-- If it is paused too, it neither retires nor evicts, so it gives the role up.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
@@ -69,6 +70,10 @@ local function is_scaled_away(f, name)
 	return member and f.inventory and tables.contains(f.inventory.scaled_away, member.id)
 end
 
+local function blocks_scale_down(f)
+	return f.paused and is_scaled_away(f, f.me.name)
+end
+
 ---A restored or recovered cluster inherits the key of the old one's coordinator, whose lease nobody renews.
 ---@private
 function coordinator:is_inherited(via, cluster)
@@ -111,6 +116,7 @@ end
 function coordinator:reason_to_resign(f, via)
 	local cluster = f.cluster
 	if not self.services.policy.keep.house then return "the policy key keep.house is false" end
+	if blocks_scale_down(f) then return "it is paused, and its instance was scaled away" end
 	if cluster.leader ~= f.me.running.member_id and cluster.leader ~= self.leader then return "the etcd leader changed" end
 	if self.unhealthy_since and task.now() - self.unhealthy_since >= self.seat.seconds / 2 then
 		return "the local etcd has no quorum, so it receives no writes"
@@ -157,7 +163,7 @@ function coordinator:update_lease(f)
 		election.leave(seat, via)
 		return true
 	end
-	local eligible = self.services.policy.keep.house and not self.unhealthy_since
+	local eligible = self.services.policy.keep.house and not self.unhealthy_since and not blocks_scale_down(f)
 	local ok, holder = election.look(seat, via)
 	if not ok then return nil, holder end
 	if holder and eligible and is_leader and (is_gone(f, holder) or self:is_inherited(via, cluster)) then

@@ -190,6 +190,15 @@ describe("the coordinator lease", function()
 		assert.is_nil((elect()))
 	end)
 
+	it("is given up, and not taken again, only while the node is both paused and scaled away", function()
+		local function holder(paused, scaled_away)
+			f.paused, f.inventory.scaled_away = paused, { build.id(scaled_away) }
+			return elect() or false
+		end
+		assert.same({ "a", "a", "a" }, { holder(true, "c"), holder(true, "c"), holder(false, "a") })
+		assert.same({ false, false, "a" }, { holder(true, "a"), holder(true, "a"), holder(false, "a") })
+	end)
+
 	it("warns once, from the second failure on, since one may be a leader election", function()
 		etcd.error = "no role"
 		assert.equal("", (select(2, elect())))
