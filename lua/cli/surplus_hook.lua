@@ -22,6 +22,7 @@ local LAST_ATTEMPT = 30 -- seconds before the timeout at which the hook stops wa
 local EXIT_TIMEOUT, POLL_INTERVAL = 20, 0.1 -- seconds
 local NO_RESPONSE = tables.set "timeout refused unreachable dns throttled http"
 local NO_LIST = "the member is kept, because discovery failed: "
+local NO_DATA = "the data directory shows no member that must keep running"
 local DNS_TIMEOUT, CONNECT_TIMEOUT = 2, 1 -- seconds
 local DNS_CACHE_TIME = 60 -- seconds: 30 in CoreDNS, and 30 more in a node's cache
 
@@ -74,7 +75,8 @@ local function watch_rejection(run, seconds)
 	local deadline, is_surplus = task.now() + seconds, nil
 	return function(f)
 		if is_surplus == nil then is_surplus = confirm(run, f) end
-		if is_surplus ~= nil then return not is_surplus and surplus.STAYS or nil end
+		if is_surplus then return nil end
+		if is_surplus == false then return f.data_dir.state == "member" and surplus.STAYS or NO_DATA end
 		return not surplus.may_be_needed(f, is_gone, task.now() >= deadline) and NO_LIST .. f.inventory_why or nil
 	end
 end

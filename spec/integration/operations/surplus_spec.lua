@@ -170,9 +170,20 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 		hook:says("wait: ", 10)
 		resizing.list(w, 2, "a b", "c", true)
 		assert.equal(0, hook:exit(60), hook:log())
-		assert.matches("not a member of cluster", hook:log())
+		-- The supervisor may move the data aside before the hook has seen the removal.
+		local log = hook:log()
+		assert.truthy(log:find "not a member of cluster" or log:find "shows no member" or log:find "has no data", log)
 		assert.equal("a b", w:members "a".names)
 	end
+
+	world.it("names the data directory, not the provider, if it stops because its data is gone", function(w)
+		local start_hook = bootstrap(w)
+		w:stop "c"
+		world.succeed("rm", "-r", w:machine "c".data .. "/member/wal")
+		local hook = start_hook(REJECTED:format "auth", "a c")
+		assert.equal(0, hook:exit(30), hook:log())
+		assert.matches("the data directory shows no member", hook:log())
+	end)
 
 	world.it("waits only if the provider, which no longer lists the pod, reports its member as scaled away", function(w)
 		local start_hook = bootstrap(w)
