@@ -81,7 +81,8 @@ return {
 			"lua/reconcile/", "src/gate/", "spec/integration/maintained.lua", "spec/integration/resizing.lua",
 			"lua/cli/surplus_hook.lua" },
 		specs = { "integration/operations/rollout", "integration/operations/repair", "integration/operations/defrag",
-			"integration/operations/resize", "integration/tls/issued_certificates", "integration/reconcile/nospace_eviction" },
+			"integration/operations/resize", "integration/tls/issued_certificates", "integration/reconcile/nospace_eviction",
+			"integration/operations/surplus_hooks" },
 	},
 	{
 		name = "incidents",
