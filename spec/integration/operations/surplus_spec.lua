@@ -172,7 +172,9 @@ describe("leave --if-surplus on a pod that the provider rejects", function()
 		assert.equal(0, hook:exit(60), hook:log())
 		-- The supervisor may move the data aside before the hook has seen the removal.
 		local log = hook:log()
-		assert.truthy(log:find "not a member of cluster" or log:find "shows no member" or log:find "has no data", log)
+		local found_no_data = not w:has_log "c" and (log:find "shows no member" or log:find "has no data")
+		if not found_no_data then assert.matches("not a member of cluster", log) end
+		assert.not_matches("is kept", log)
 		assert.equal("a b", w:members "a".names)
 	end
 
