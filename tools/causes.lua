@@ -2,7 +2,6 @@
 -- row in the reference. Usage: lua5.4 tools/causes.lua
 -- SPDX-License-Identifier: MIT
 package.path = "./?.lua;lua/?.lua"
-package.loaded["util.check"] = {} -- it needs the C core, and no row of the oracle is called here
 local causes = require "report.causes"
 local oracle = require "tools.chaos.oracle.causes"
 local tables = require "util.tables"

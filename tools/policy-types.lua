@@ -2,6 +2,7 @@
 -- What a user may write, such as "10m" for a duration, is typed by lua/cli/editor.lua instead.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
+local tables = require "util.tables"
 
 local policy_types = {}
 
@@ -46,7 +47,7 @@ end
 
 local function record(keys, path)
 	local fields = {}
-	for i, name in ipairs(check.sorted(keys)) do
+	for i, name in ipairs(tables.sorted(keys)) do
 		fields[i] = name .. ": " .. value_type(key_of(keys[name]), path .. "." .. name)
 	end
 	return table.concat(fields, ", ")
@@ -67,10 +68,10 @@ end
 ---@return string
 function policy_types.update(text, schema)
 	local lines = {}
-	for _, above in ipairs(check.sorted(CLASSES)) do
+	for _, above in ipairs(tables.sorted(CLASSES)) do
 		local keys = schema.tables[above]
 		table.insert(lines, ("---@class %s\n"):format(CLASSES[above][1]))
-		for _, name in ipairs(check.sorted(keys)) do
+		for _, name in ipairs(tables.sorted(keys)) do
 			local path = above == "" and name or above .. "." .. name
 			table.insert(lines, ("---@field %s %s\n"):format(name, annotation(schema, key_of(keys[name]), path)))
 		end

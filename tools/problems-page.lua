@@ -1,8 +1,8 @@
 -- Renders docs/reference/problems.md from lua/report/causes.lua and examples/alerts.yaml.
 -- SPDX-License-Identifier: MIT
 local causes = require "report.causes"
-local check = require "util.check"
 local grace = require "report.grace"
+local tables = require "util.tables"
 local yaml = require "core.yaml"
 
 local problems_page = {}
@@ -50,7 +50,7 @@ end
 ---@return string
 function problems_page.markdown(rules)
 	local parts = { INTRODUCTION:format(grace.PERIOD) }
-	for _, code in ipairs(check.sorted(causes.TABLE)) do table.insert(parts, cause_row(code)) end
+	for _, code in ipairs(tables.sorted(causes.TABLE)) do table.insert(parts, cause_row(code)) end
 	table.insert(parts, ALERTS)
 	for _, rule in ipairs(assert(yaml.decode(rules)).groups[1].rules) do table.insert(parts, alert_row(rule)) end
 	return table.concat(parts, "\n") .. "\n"

@@ -1,7 +1,6 @@
 -- definitions.lua - the table of commands, options and exit statuses. The parser, the help, the man page, the
 -- completions and docs/reference/commands.md all derive from it; run `make docs` after a change.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local schema = require "config.schema"
 local tables = require "util.tables"
 local values = require "cli.values"
@@ -59,7 +58,7 @@ function definitions.command_names()
 end
 
 local function script_names()
-	return check.sorted(require "config.shipped".names)
+	return tables.sorted(require "config.shipped".names)
 end
 
 -- Every command must be in exactly one group.
@@ -494,7 +493,7 @@ end
 definitions.commands = in_group_order()
 
 -- The flags of policy keys are declared with their keys.
-for position, path in ipairs(check.sorted(schema.flagged)) do
+for position, path in ipairs(tables.sorted(schema.flagged)) do
 	local key, name = schema.flagged[path], path:gsub("[._]", "-")
 	local flag = assert(key.flag)
 	table.insert(definitions.options, position, {

@@ -10,6 +10,7 @@ local modules = require "config.modules"
 local proc = require "core.proc"
 local schema = require "config.schema"
 local shipped = require "config.shipped"
+local tables = require "util.tables"
 
 local editor = {}
 
@@ -46,7 +47,7 @@ end
 -- Each field is described by what its validator expects. The server reports an unknown key as a value of a wrong type.
 local function class(name, fields, path)
 	local lines = { "---@class " .. name, '---@field [string] "unknown key"' }
-	for _, key in ipairs(check.sorted(fields)) do
+	for _, key in ipairs(tables.sorted(fields)) do
 		local validate = type(fields[key]) == "table" and fields[key][1] or fields[key]
 		local below, expected = path and (path == "" and key or path .. "." .. key), validate(io.stdout)
 		local choices = expected:find '^"%l+" or "%l+"$' and expected:gsub(" or ", "|")
@@ -58,7 +59,7 @@ end
 
 local function policy_types()
 	local parts = { "---@meta\n", class("SteadyOptions", modules.require "policies.steady".options) }
-	for _, path in ipairs(check.sorted(schema.tables)) do
+	for _, path in ipairs(tables.sorted(schema.tables)) do
 		parts[#parts + 1] = class(class_name(path), schema.tables[path], path)
 	end
 	return table.concat(parts, "\n") .. "\n" .. DECLARATIONS

@@ -1,7 +1,7 @@
 -- starter_policies.lua - the production policies that `init` prints.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local etcd_version = require "etcd.version"
+local tables = require "util.tables"
 
 local starters = {}
 
@@ -195,7 +195,7 @@ vsphere {
 
 ---@return string[]
 function starters.providers()
-	return check.sorted(PROVIDERS)
+	return tables.sorted(PROVIDERS)
 end
 
 local function field(provider, name)

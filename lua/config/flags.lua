@@ -9,7 +9,6 @@
 --		{ "run", "stop" },                    -- what may stand there without a flag; o[1]
 --	}))
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local later = require "util.lazy"
 local tables = require "util.tables"
 local nearest = later "util.nearest"
@@ -51,7 +50,7 @@ local function is_long(known, word)
 	for name in pairs(known) do
 		if #name > 1 and name:sub(1, 3) == word:sub(1, 3) then return true end
 	end
-	local near = nearest.name(word, check.sorted(known))
+	local near = nearest.name(word, tables.sorted(known))
 	return near ~= nil and #near > 1
 end
 

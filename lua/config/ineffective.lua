@@ -69,7 +69,7 @@ local function check_variable_names(extra, warn)
 		for name in pairs(set) do known[name] = true end
 	end
 	for name in pairs(known) do names[#names + 1] = name:sub(#"ETCD_" + 1) end
-	for _, name in ipairs(check.sorted(extra)) do
+	for _, name in ipairs(tables.sorted(extra)) do
 		local suffix = name:sub(#"ETCD_" + 1)
 		if not known[name] and nearest.mistyped(suffix, names) then
 			warn("etcd.extra.%s is not a setting of etcd 3.4 to 3.7, and has no effect; did you mean ETCD_%s?", name,
@@ -107,7 +107,7 @@ function ineffective.find(policy, given)
 	if variable and not first_set(etcd.tls, { "cert", "auto", "peer_cert", "peer_auto" }) then
 		warn("etcd.extra.%s has no effect without TLS; set etcd.scheme and etcd.tls", variable)
 	end
-	for _, name in ipairs(check.sorted(etcd.extra)) do
+	for _, name in ipairs(tables.sorted(etcd.extra)) do
 		if etcd.extra[name] == "" and (os.getenv(name) or "") ~= "" then
 			warn("etcd.extra.%s is empty, so etcd inherits the value from the environment; to clear it, unset %s in the "
 				.. "environment", name, name)

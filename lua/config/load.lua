@@ -1,7 +1,6 @@
 -- Runs a policy file in the sandbox, and calls its `decide` function.  An error in the file is returned as
 -- nil, message, "usage", and the message names the file, the line and the key.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local crypto = require "core.crypto"
 local guarded = require "util.guarded"
 local holes = require "util.holes"
@@ -15,6 +14,7 @@ local source = require "util.source"
 local standby = require "util.standby"
 local syntax_errors = later "config.syntax_errors"
 local stdlib = require "config.stdlib"
+local tables = require "util.tables"
 local task = require "core.task"
 local validate = require "config.validate"
 
@@ -93,7 +93,7 @@ local function run(what, chunk, allow_io)
 end
 
 local function warn_of_duplicates(warnings)
-	for _, path in ipairs(check.sorted(source.texts)) do
+	for _, path in ipairs(tables.sorted(source.texts)) do
 		for _, duplicate in ipairs(source.duplicates[path] or {}) do
 			table.insert(warnings, ("%s:%d: the key `%s` is set twice in one table, so its value on line %d is ignored; merge "
 				.. "the two entries"):format(path, duplicate.line, duplicate.key, duplicate.earlier))

@@ -5,7 +5,6 @@
 --
 -- Every script runs in the sandbox, built-in or not. It can require libraries and other scripts, but not the engine.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local embed = require "core.embed"
 local fs = require "core.fs"
 local guarded = require "util.guarded"
@@ -399,14 +398,14 @@ function modules.list()
 	for name in pairs(shipped.names) do
 		found[name] = found[name] or "(binary)"
 	end
-	for i, name in ipairs(check.sorted(found)) do rows[i] = { name = name, file = found[name] } end
+	for i, name in ipairs(tables.sorted(found)) do rows[i] = { name = name, file = found[name] } end
 	return rows
 end
 
 -- Returns the overrides of nested scripts, such as decision rules, which are loaded only when first needed.
 ---@return string[] names
 function modules.nested_overrides()
-	return tables.filter(check.sorted(user_scripts()), function(name)
+	return tables.filter(tables.sorted(user_scripts()), function(name)
 		return shipped.names[name] and not shipped.kind(name)
 	end)
 end

@@ -28,7 +28,7 @@ local function hosts(value)
 	local expected = "a list of DNS names or IP addresses"
 	if type(value) ~= "table" then return expected end
 	if check.dense(value) then return check.dense(value) end
-	for i, key in ipairs(check.sorted(value)) do
+	for i, key in ipairs(tables.sorted(value)) do
 		if not tls_issue.host(value[i]) then return expected, nil, check.shown(value[i] or key) end
 	end
 end

@@ -1,9 +1,9 @@
 -- Checks that a user's script returned what its callers expect.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local holes = require "util.holes"
 local shipped = require "config.shipped"
 local source = require "util.source"
+local tables = require "util.tables"
 
 local script_result = {}
 
@@ -16,7 +16,7 @@ end
 local function expected_interface(builtin, value)
 	if script_result.callable(builtin) then return not script_result.callable(value) and "a function" or nil end
 	if type(value) ~= "table" then return "a table" end
-	for _, key in ipairs(check.sorted(builtin)) do
+	for _, key in ipairs(tables.sorted(builtin)) do
 		if type(builtin[key]) == "function" and not script_result.callable(value[key]) then
 			return ("a table with a `%s` function"):format(key), ("a table without `%s`"):format(key)
 		end

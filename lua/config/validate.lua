@@ -7,6 +7,7 @@ local ineffective = require "config.ineffective"
 local modules = require "config.modules"
 local schema = require "config.schema"
 local source = require "util.source"
+local tables = require "util.tables"
 local template = require "config.template"
 local tls_issue = require "config.tls_issue"
 
@@ -111,7 +112,7 @@ local function etcd_of(t, options)
 	end
 	both_or_neither(etcd, { "etcd" }, "user", "password_file", "a user and a password file")
 	etcd.extra = etcd.extra or {}
-	for _, name in ipairs(check.sorted(etcd.extra)) do
+	for _, name in ipairs(tables.sorted(etcd.extra)) do
 		if check.ours[name] then
 			fault({ "etcd", "extra", name }, "etcd-bootstrap sets this variable from other policy keys; "
 				.. "remove it from etcd.extra")
@@ -179,7 +180,7 @@ end
 local function registrars_of(t)
 	local hole = holes.in_list(t)
 	if hole then fault({ "register" }, "%s", hole) end
-	for _, key in ipairs(check.sorted(t)) do
+	for _, key in ipairs(tables.sorted(t)) do
 		if math.type(key) ~= "integer" or key < 1 or key > #t then
 			fault({ "register" }, "expected a list such as { route53 { ... } }, got the key %s", check.shown(key))
 		elseif type(t[key]) ~= "function" then

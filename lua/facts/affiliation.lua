@@ -3,7 +3,6 @@
 -- Invariant: a node without data changes the membership only of a cluster that its policy leads to. A secondary address
 -- alone does not, since a neighbour may use it. Nor does a remembered one, since the state directory may be a copy.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local net = require "core.net"
@@ -77,9 +76,9 @@ function affiliation.founded_with(token, members, instances)
 	end
 	local names = {}
 	for _, member in ipairs(members) do names[member.name] = member.name ~= "" or nil end
-	local of_members = check.sorted(names)
+	local of_members = tables.sorted(names)
 	for _, instance in ipairs(instances) do names[instance.etcd_name or instance.name] = true end
-	local all = check.sorted(names)
+	local all = tables.sorted(names)
 	local lists = #all <= MAX_NAMES and subsets(all) or #of_members <= MAX_NAMES and subsets(of_members) or { of_members }
 	return gives_id(token) or tables.any(lists, function(list) return gives_id(tokens.bootstrap(token, list)) end)
 end

@@ -1,7 +1,6 @@
 -- clusters.lua - combines what was seen: it groups the answers by cluster, matches members with machines by name and by
 -- parsed address, and says what follows for a machine.  Pure.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local data_sets = require "facts.data_sets"
 local net = require "core.net"
 local tables = require "util.tables"
@@ -162,7 +161,7 @@ function facts.clusters(probes, me)
 		return cluster
 	end
 	local best = {}
-	for _, key in ipairs(check.sorted(probes)) do
+	for _, key in ipairs(tables.sorted(probes)) do
 		local probe = probes[key]
 		if probe.cluster_id then
 			local cluster = group(probe)

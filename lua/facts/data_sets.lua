@@ -1,7 +1,6 @@
 -- Tells apart etcds that have one cluster ID but separate data. etcd derives its IDs from the peer URLs and the token,
 -- so all that start with the defaults have the same ones, and so does a copy of a disk. Pure.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local tables = require "util.tables"
 
 local data_sets = {}
@@ -45,7 +44,7 @@ end
 ---Sets `data_set` to 2, 3 and so on for each probe that has quorum apart from the first one with its cluster ID.
 ---@param probes table<string, Probe>
 function data_sets.number(probes)
-	local by_id, keys = {}, check.sorted(probes)
+	local by_id, keys = {}, tables.sorted(probes)
 	for _, listed in ipairs { true, false } do -- any other address may be a second way to one of those etcds
 		for _, key in ipairs(keys) do
 			local probe = probes[key]

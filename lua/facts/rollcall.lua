@@ -5,7 +5,6 @@
 -- The memory lasts for one run only, on purpose: after a crash everybody is asked again.
 -- SPDX-License-Identifier: MIT
 local alive = require "facts.liveness"
-local check = require "util.check"
 local facts = require "facts.clusters"
 local tables = require "util.tables"
 
@@ -82,7 +81,7 @@ function rollcall.answer(rc, me, claim, asking)
 		cluster_id = not rc.unknown and rc.cluster_id or nil,
 		claim = claim and claim.cluster_id or nil,
 		ready = promised ~= nil and promised == rc.cluster_id and not rc.unknown,
-		counts = check.sorted(counted),
+		counts = tables.sorted(counted),
 	}
 end
 

@@ -1,6 +1,5 @@
 -- config.lua - the configuration of etcd (the ETCD_* variables) for the start that the gate has permitted.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
@@ -35,7 +34,7 @@ local function endpoints(facts, members, list)
 			end
 		end
 	end
-	return check.sorted(seen)
+	return tables.sorted(seen)
 end
 
 -- This machine with the name and the address that a start needs; the name may come from the member list.

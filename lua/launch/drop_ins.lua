@@ -1,7 +1,7 @@
 -- Reads what the installed drop-ins add to a systemd service that an output generates.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local fs = require "core.fs"
+local tables = require "util.tables"
 
 local drop_ins = {}
 
@@ -25,7 +25,7 @@ end
 ---@return string[]
 function drop_ins.texts(path)
 	local texts, files = {}, find(path)
-	for i, name in ipairs(check.sorted(files)) do
+	for i, name in ipairs(tables.sorted(files)) do
 		local text = "\n" .. (fs.read(files[name]) or "")
 		texts[i] = text:gsub("\r\n?", "\n"):gsub("\n[ \t]*[#;][^\n]*", ""):gsub("\\\n", " ")
 	end

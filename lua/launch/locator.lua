@@ -12,7 +12,6 @@ local json = require "core.json"
 local log = require "core.log"
 local net = require "core.net"
 local proc = require "core.proc"
-local check = require "util.check"
 local datadir = require "etcd.storage.datadir"
 local lazy = require "util.lazy"
 local locator_files = require "launch.locator_files"
@@ -55,7 +54,7 @@ end
 local function mentioned_variables()
 	local names = { ETCD_NAME = true, ETCD_DATA_DIR = true } -- inherited.etcd reads these
 	for name in pairs(redaction.variables()) do names[name] = not secrets.named(name) or nil end
-	return json.list(check.sorted(names)) --[[@as string[] ]]
+	return json.list(tables.sorted(names)) --[[@as string[] ]]
 end
 
 local function by_absolute_path(points)
@@ -230,7 +229,7 @@ end
 local function own_misplaced(policy, data, peer_url, newest)
 	local candidates = locator.misplaced(policy, data, newest)
 	if candidates[peer_url] then return candidates[peer_url] end
-	for _, url in ipairs(check.sorted(candidates)) do
+	for _, url in ipairs(tables.sorted(candidates)) do
 		if has_other_url(policy, candidates[url].entry, peer_url) then return candidates[url] end
 	end
 end

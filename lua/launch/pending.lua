@@ -2,7 +2,6 @@
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local fs = require "core.fs"
-local check = require "util.check"
 local etcd_version = require "etcd.version"
 local launches = require "launch.launches"
 local output = require "launch.output"
@@ -133,7 +132,7 @@ function pending.changes(old, new)
 	for _, side in ipairs { before, after } do
 		for name in pairs(side) do changed[name] = before[name] ~= after[name] or nil end
 	end
-	local changes = { list = check.sorted(changed), program = changed["etcd binary"] }
+	local changes = { list = tables.sorted(changed), program = changed["etcd binary"] }
 	for name in pairs(IDENTITY) do changes.identity = changes.identity or changed[name] end
 	changes.http_port = http_port(old) ~= http_port(new) or nil
 	for path, digest in pairs(new.ca) do changes.ca = changes.ca or old.ca[path] ~= digest or nil end

@@ -67,7 +67,9 @@ end
 
 -- The variables in our environment with which etcd would refuse our initial cluster, or run as a proxy.
 local function contradicting()
-	return tables.filter(check.sorted(check.contradicts), function(name) return check.conflicts(name, os.getenv(name)) end)
+	return tables.filter(tables.sorted(check.contradicts), function(name)
+		return check.conflicts(name, os.getenv(name))
+	end)
 end
 
 -- A warning for the case that somebody else starts etcd, perhaps with the same environment; nil where none is needed.
@@ -250,7 +252,7 @@ end
 ---@return string[]
 function program.ignored_variables(env, version)
 	local list = {}
-	for _, name in ipairs(etcd_version.at_least(version, "3.7") and check.sorted(env) or {}) do
+	for _, name in ipairs(etcd_version.at_least(version, "3.7") and tables.sorted(env) or {}) do
 		list[#list + 1] = name:find "^ETCD_EXPERIMENTAL_" and ("etcd %s ignores %s; replace it in etcd.extra with the "
 			.. "setting or feature gate that etcd's upgrade guide names"):format(version, name) or nil
 	end
@@ -270,7 +272,7 @@ end
 -- Warns of settings in the environment that are lost, because etcd reads a configuration file alone.
 local function warn_of_unheeded(argv, env)
 	local file, names = is_etcd(argv) and program.config_file(argv, env), {}
-	for _, name in ipairs(file and check.sorted(settings) or {}) do
+	for _, name in ipairs(file and tables.sorted(settings) or {}) do
 		if not env[name] and (os.getenv(name) or "") ~= "" then names[#names + 1] = name end
 	end
 	if names[1] then
@@ -280,7 +282,7 @@ local function warn_of_unheeded(argv, env)
 end
 
 local function warn_of_overridden(env)
-	local names = tables.filter(check.sorted(env), function(name)
+	local names = tables.filter(tables.sorted(env), function(name)
 		return os.getenv(name) and os.getenv(name) ~= env[name]
 	end)
 	if names[1] then

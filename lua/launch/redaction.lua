@@ -73,7 +73,7 @@ function redaction.launch(launch)
 		local name, value = setting_at(copy.argv, i)
 		if i > 1 and is_secret(name, value) then copy.argv[i], copy.secret, found[#found + 1] = mask(word), name, value end
 	end
-	for _, name in ipairs(check.sorted(copy.env)) do
+	for _, name in ipairs(tables.sorted(copy.env)) do
 		local value = copy.env[name]
 		if is_secret(name, value) then copy.env[name], copy.secret, found[#found + 1] = mask(value), name, value end
 	end

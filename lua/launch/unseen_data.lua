@@ -3,7 +3,6 @@
 -- Invariant: a node creates no cluster while a volume of its last start is not mounted, or while it cannot read a
 -- record of that start, unless an operator says so. Nor does it revive data that it has left behind.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
@@ -57,7 +56,7 @@ end
 local function missing_volumes(entry, matters)
 	local points, causes, missing = type(entry.mounts) == "table" and entry.mounts or {}, {}, {}
 	if not next(points) or entry.root and entry.root ~= (unseen_data.host().root or entry.root) then return nil end
-	for _, dir in ipairs(check.sorted(points)) do
+	for _, dir in ipairs(tables.sorted(points)) do
 		local point = points[dir]
 		local absent = type(point) == "string" and not tables.contains(missing, point) and matters(dir)
 			and volumes.absence(point, tostring(dir))

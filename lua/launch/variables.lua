@@ -1,11 +1,11 @@
 -- Maps the policy and this node's addresses to the ETCD_* variables.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local etcd_version = require "etcd.version"
 local identity = require "facts.identity"
 local initial_cluster = require "launch.initial_cluster"
 local net = require "core.net"
+local tables = require "util.tables"
 
 local variables = {}
 
@@ -87,7 +87,7 @@ function variables.fill(made, policy, facts, token)
 		set.http_port and table.concat(variables.with_port(clients, set.http_port), ","))
 	put(made, "ETCD_ADVERTISE_CLIENT_URLS", table.concat(me.client_urls, ","))
 	put_tls(made, set.tls)
-	for _, key in ipairs(check.sorted(set.extra)) do put(made, key, set.extra[key]) end
+	for _, key in ipairs(tables.sorted(set.extra)) do put(made, key, set.extra[key]) end
 	return made
 end
 

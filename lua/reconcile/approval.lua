@@ -132,7 +132,7 @@ function Approvals:observe(f, began, now)
 	local oldest = math.min(began, f.inventory and f.inventory.read or began) -- a slow discovery spans passes
 	if self.granted_at <= began then self.answered = task.event() end
 	f.approvals = {}
-	for _, id in ipairs(check.sorted(self.requests)) do
+	for _, id in ipairs(tables.sorted(self.requests)) do
 		local request = self.requests[id]
 		if request.ended <= now then request.shown = request.reason end
 		table.insert(f.approvals, { member = id, reason = request.shown,

@@ -1,7 +1,6 @@
 -- Finds out whether this node's `decide` raises an error, on its real facts or as the empty node that would replace it.
 -- A member with data starts in spite of such an error, so the first node to be stopped by it would be a replacement.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local conclude = require "facts.conclude"
 local fork = require "util.fork"
@@ -73,7 +72,7 @@ end
 local STAGES = { unlisted, added, wiped, waiting, evicting, evicting_absent }
 
 local function elect_other_leader(f)
-	for _, key in ipairs(check.sorted(f.probes)) do
+	for _, key in ipairs(tables.sorted(f.probes)) do
 		if f.probes[key].verdict == "quorum" then f.cluster.leader = f.probes[key].member_id end
 	end
 	for _, probe in pairs(f.probes) do probe.leader = probe.leader and f.cluster.leader end

@@ -15,6 +15,7 @@ local member_status = require "report.members"
 local terminal = require "util.terminal"
 local tls = require "report.tls"
 local report = require "report.plan"
+local tables = require "util.tables"
 
 local hex, one_line, or_null = report.hex, report.one_line, report.or_null
 local overview = {}
@@ -172,7 +173,7 @@ local function instance_table(f)
 			row.probe, row.member ~= json.null and row.member or "-", one_line(row.why),
 		}
 	end
-	for _, key in ipairs(check.sorted(f.probes)) do
+	for _, key in ipairs(tables.sorted(f.probes)) do
 		local probe = f.probes[key]
 		if not listed[key] then
 			cells[#cells + 1] = {

@@ -2,7 +2,6 @@
 -- SPDX-License-Identifier: MIT
 local auto_tls = require "etcd.auto_tls"
 local advice = require "report.advice"
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local tables = require "util.tables"
 
@@ -132,7 +131,7 @@ end
 -- may show only as a closed connection.
 local function of_client(f, add)
 	if not f.unlisted_host or tables.any(f.probes, clusters.is_etcd) then return nil end
-	local keys = tables.filter(check.sorted(f.probes), function(key)
+	local keys = tables.filter(tables.sorted(f.probes), function(key)
 		return DISTRUST[(f.probes[key].client_tls or {}).kind]
 	end)
 	if not keys[1] then return nil end
@@ -146,7 +145,7 @@ local function of_handshakes(files, f, add)
 	if of_client(f, add) then return end
 	local nodes, others, reason, distrust, accepted = {}, {}, nil, 0, false
 	local serves = tables.any(f.probes, function(probe) return is_own(f, probe) and probe.verdict == "quorum" end)
-	for _, key in ipairs(check.sorted(f.probes)) do
+	for _, key in ipairs(tables.sorted(f.probes)) do
 		local probe = f.probes[key]
 		local failure, other = tls.failure(probe), not is_own(f, probe)
 		-- A healthy etcd closes a peer connection if the certificate does not cover its source address.

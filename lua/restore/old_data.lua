@@ -1,7 +1,6 @@
 -- Finds out how far the reachable nodes have come in the cluster that a restore replaces.
 -- SPDX-License-Identifier: MIT
 local ancestry = require "history.timelines.ancestry"
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
@@ -62,7 +61,7 @@ function old_data.furthest(run, f, cluster_id, nodes)
 		local order, stopped = (node.response or {}).order, (node.response or {}).stopped
 		if stopped and order and order.cluster_id == etcd.hex(cluster_id) then consider(node.name, stopped.revision) end
 	end
-	return best, tables.filter(check.sorted(unknown), function(name) return unknown[name] and name ~= f.me.name end)
+	return best, tables.filter(tables.sorted(unknown), function(name) return unknown[name] and name ~= f.me.name end)
 end
 
 ---(waits) Returns the highest revision at which a cluster is known to have no client's write beyond `revision`. The

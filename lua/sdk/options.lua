@@ -5,6 +5,7 @@
 local check = require "util.check"
 local deferred_checks = require "util.deferred_checks"
 local lazy = require "util.lazy"
+local tables = require "util.tables"
 local nearest = lazy "util.nearest"
 
 ---Returns nothing for a valid value, nil and a replacement to normalize it, or a description of what was expected.
@@ -39,7 +40,7 @@ options.shown = check.shown
 
 ---Returns the keys of a table in a stable order.
 ---@type fun(t: table): any[]
-options.sorted = check.sorted
+options.sorted = tables.sorted
 
 ---Returns a suffix for an error about an unknown name: "; did you mean NAME?", the known names if few, or "".
 ---@param name string

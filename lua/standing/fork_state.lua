@@ -1,10 +1,10 @@
 -- What this node has recorded of its cluster's forks and of its right to the name, in STATE_DIR/forks.json. The sets
 -- only grow, so no later silence, reboot or election undoes a decision.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local cluster_file = require "standing.cluster_file"
 local json = require "core.json"
 local private = require "util.private"
+local tables = require "util.tables"
 local task = require "core.task"
 
 local fork_state = {}
@@ -46,7 +46,7 @@ function fork_state.add(run, cluster_id, more)
 	local known, document, changed = fork_state.read(run.state, cluster_id), {}, false
 	for _, key in ipairs(SETS) do
 		for id in pairs(more[key] or {}) do known[key][id], changed = true, changed or not known[key][id] end
-		document[key] = json.list(check.sorted(known[key]))
+		document[key] = json.list(tables.sorted(known[key]))
 	end
 	for key in pairs(VALUES) do
 		if more[key] and more[key] ~= known[key] then known[key], changed = more[key], true end
@@ -63,8 +63,8 @@ end
 ---@return string, boolean contested
 function fork_state.rights(state, f)
 	local known, last = fork_state.read(state, f.cluster.id), last_rights(state)
-	local rights = ("%s %s %s %s"):format(f.cluster.id, known.decided, table.concat(check.sorted(known.kept), ","),
-		table.concat(check.sorted(known.inherited), ","))
+	local rights = ("%s %s %s %s"):format(f.cluster.id, known.decided, table.concat(tables.sorted(known.kept), ","),
+		table.concat(tables.sorted(known.inherited), ","))
 	if last.rights and last.rights ~= rights then last.contested_until = task.now() + CONTESTED end
 	last.rights = rights
 	return rights, f.fork ~= nil or task.now() < (last.contested_until or 0)

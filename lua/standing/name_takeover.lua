@@ -4,7 +4,6 @@
 -- through the store, and no later silence changes that. Only an ancestor that had quorum at the takeover takes its
 -- name back.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local fork_state = require "standing.fork_state"
@@ -95,7 +94,7 @@ function name_takeover.decide(run, f, record, query, history, ordered)
 		or record.kind == "restore" and begun and begun.decided
 	if query and not record.decided then record.decided = ask_store(run, query, record, alive, ordered) end
 	record.began = math.floor(task.time()) -- an ancestor that lost quorum while it was asked must not take the name back
-	record.decided, record.spared = record.decided and true or nil, next(alive) and check.sorted(alive) or nil
+	record.decided, record.spared = record.decided and true or nil, next(alive) and tables.sorted(alive) or nil
 	-- That is no proof of quorum, so such a cluster keeps its name, but its nodes stay down if they see this one.
 	for id in pairs(hidden and others or {}) do alive[id] = alive[id] or hidden end
 	for id, url in pairs(alive) do
@@ -162,7 +161,7 @@ function name_takeover.inherited(run, f, options)
 	for other in pairs(not nameless and known.kept or {}) do taken[other] = true end
 	for other in pairs(known.inherited) do taken[other] = true end
 	for other in pairs(known.yielded) do taken[other] = known.inherited[other] end
-	for i, other in ipairs(check.sorted(taken)) do ids[i] = etcd.decimal(other) end
+	for i, other in ipairs(tables.sorted(taken)) do ids[i] = etcd.decimal(other) end
 	return ids, final
 end
 

@@ -194,7 +194,7 @@ end
 ---@return table<string, LogPosition>
 function orders.inherited(order, cluster_id)
 	local kept, final = {}, order and (order.committed or order.complete) and order.successor == cluster_id
-	for i, id in ipairs(order and final and check.sorted(order.limits) or {}) do
+	for i, id in ipairs(order and final and tables.sorted(order.limits) or {}) do
 		kept[id] = order and (i < KEPT or id == order.cluster_id) and order.limits[id] or nil
 	end
 	return kept

@@ -1,7 +1,6 @@
 -- Finds out which of the visible clusters replaced which, and records what the safety gate concludes (see
 -- src/gate/succession.c): a fork in STATE_DIR/forks.json, or in superseded.json that this node's cluster was replaced.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
@@ -43,7 +42,7 @@ local LOOKUP_INTERVAL = 15 -- seconds until they are asked again about the same 
 
 local function decimal_ids(set)
 	local list = {}
-	for i, id in ipairs(check.sorted(set)) do list[i] = etcd.decimal(id) end
+	for i, id in ipairs(tables.sorted(set)) do list[i] = etcd.decimal(id) end
 	return list
 end
 
@@ -68,7 +67,7 @@ local function visible_clusters(f, remembered)
 	for _, probe in pairs(f.probes) do
 		if probe.cluster_id then ids[etcd.hex(probe.cluster_id)] = true end
 	end
-	return check.sorted(ids)
+	return tables.sorted(ids)
 end
 
 -- Returns the cluster that replaced all the others.
@@ -263,7 +262,7 @@ end
 ---@return string[]
 function succession.successors(history, cluster_id)
 	local list = {}
-	for _, id in ipairs(check.sorted(history.clusters)) do
+	for _, id in ipairs(tables.sorted(history.clusters)) do
 		list[#list + 1] = ancestry.replaced(history, id)[etcd.hex(cluster_id)] and id or nil
 	end
 	return list

@@ -2,7 +2,6 @@
 -- SPDX-License-Identifier: MIT
 local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local fs = require "core.fs"
@@ -114,7 +113,7 @@ local function examine(run, f, history, cluster)
 	local nodes, majority = sort_nodes(f, history, cluster), clusters.majority(#f.founding.list)
 	local in_use = nodes.restored[1] or nodes.old[1] and awaits_this_node(run, f, record)
 	-- Once a majority has been restored, it may have taken writes, whatever has become of those nodes since.
-	local restored = math.max(#nodes.restored, #check.sorted(cluster.members))
+	local restored = math.max(#nodes.restored, #tables.sorted(cluster.members))
 	if not in_use or restored >= majority or nodes.other[1] then return nil end
 	local pending = table.move(nodes.empty, 1, #nodes.empty, #nodes.old + 1, tables.copy(nodes.old))
 	if not pending[1] and not all_refuse(f, id) then return nil end

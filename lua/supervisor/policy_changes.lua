@@ -5,12 +5,12 @@
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local log = require "core.log"
-local check = require "util.check"
 local command_line = require "config.command_line"
 local modules = require "config.modules"
 local once = require "util.once"
 local paths = require "util.paths"
 local source = require "util.source"
+local tables = require "util.tables"
 
 ---@class WatchedFile
 ---@field fingerprint string?
@@ -63,7 +63,7 @@ end
 ---@return string? note  what has changed, and what to do
 function policy_changes:check(policy)
 	local found = { changed = {}, detached = {} }
-	for _, path in ipairs(check.sorted(source.texts)) do
+	for _, path in ipairs(tables.sorted(source.texts)) do
 		local state = self:inspect(path, source.texts[path])
 		if state then table.insert(found[state], path) end
 	end

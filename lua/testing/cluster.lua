@@ -12,6 +12,7 @@ local journal = require "facts.journal"
 local nearest = require "util.nearest"
 local process = require "testing.model.process"
 local provider = require "testing.model.provider"
+local tables = require "util.tables"
 
 ---@class model.Node
 ---@field name string
@@ -75,7 +76,7 @@ local function find(world, method, name)
 	if node and not node.terminated then return node end
 	error(node and ("cluster:%s: node %s is terminated"):format(method, name)
 		or ("cluster:%s: unknown node %s%s"):format(method, check.shown(name),
-			nearest.hint(tostring(name), check.sorted(world.named))), 3)
+			nearest.hint(tostring(name), tables.sorted(world.named))), 3)
 end
 
 local function happened(world, action, node, detail)

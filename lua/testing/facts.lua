@@ -19,6 +19,7 @@ local policies = require "config.load"
 local rollcall = require "facts.rollcall"
 local schema = require "config.schema"
 local guarded = require "util.guarded"
+local tables = require "util.tables"
 
 local build = {}
 
@@ -120,7 +121,7 @@ for name, known in pairs(DERIVED) do WORDS[name] = known end
 local function machines_of(w, policy)
 	local t = { self = w.me, instances = {}, complete = true, gone = "dead", source = "testing" }
 	for key, value in pairs(w.list) do t[key] = value end
-	for i, name in ipairs(check.sorted(w.machines)) do
+	for i, name in ipairs(tables.sorted(w.machines)) do
 		local made = guarded.copy(w.machines[name])
 		made.id, made.name = made.id or name, made.name or name
 		if not made.addresses then made.address = made.address or "10.0.0." .. 10 + i end

@@ -5,6 +5,7 @@ local check = require "util.check"
 local http = require "core.http"
 local nearest = require "util.nearest"
 local serve = require "core.serve"
+local tables = require "util.tables"
 local task = require "core.task"
 
 local script = {}
@@ -24,7 +25,7 @@ local function bytes_of(answer)
 	local lines = { ("HTTP/1.1 %d As Written"):format(answer.status), "Connection: close" }
 	local headers = { ["Content-Length"] = #answer.body }
 	for name, value in pairs(answer.headers) do headers[name] = value end
-	for _, name in ipairs(check.sorted(headers)) do lines[#lines + 1] = ("%s: %s"):format(name, headers[name]) end
+	for _, name in ipairs(tables.sorted(headers)) do lines[#lines + 1] = ("%s: %s"):format(name, headers[name]) end
 	local text = table.concat(lines, "\r\n") .. "\r\n\r\n" .. answer.body
 	return text:sub(1, answer.cut or #text)
 end
@@ -49,7 +50,7 @@ end
 local function next_answer(answers, key, n, call)
 	if answers[key] == nil then
 		error(("the table passed to testing.http has no response for %s%s"):format(key,
-			nearest.hint(key, check.sorted(answers))), 0)
+			nearest.hint(key, tables.sorted(answers))), 0)
 	end
 	local given, what, must = nth(answers[key], n), "testing.http: " .. key, "the response must be"
 	if type(given) == "function" then

@@ -1,6 +1,5 @@
 -- scenario.lua - a list of faults for a simulated cluster: generates it, plays it and prints it as a spec.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local etcd = require "testing.model.etcd"
 local outage = require "testing.outage"
@@ -252,7 +251,7 @@ local function literal(value)
 	if type(value) == "string" then return (("%q"):format(value):gsub("\\\n", "\\n")) end
 	if type(value) ~= "table" then return tostring(value) end
 	local items = {}
-	for i, key in ipairs(check.sorted(value)) do
+	for i, key in ipairs(tables.sorted(value)) do
 		local plain = type(key) == "string" and key:find "^[%a_][%w_]*$" and load(key .. " = 1")
 		local prefix = key == i and "" or plain and key .. " = " or ("[%s] = "):format(literal(key))
 		items[i] = prefix .. literal(value[key])

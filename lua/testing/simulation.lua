@@ -1,6 +1,5 @@
 -- simulation.lua - plays random scenarios against a policy until one fails, and sums them up.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local history = require "testing.model.history"
 local inventory = require "sdk.inventory"
 local kept_state = require "testing.kept_state"
@@ -116,11 +115,11 @@ local function play(setup, runs, report)
 	end
 	table.sort(times)
 	report.healed, report.median_seconds, report.longest_seconds = #times, times[(#times + 1) // 2], times[#times]
-	for _, name in ipairs(check.sorted(fired)) do
+	for _, name in ipairs(tables.sorted(fired)) do
 		if not fired[name] and may_fire(setup.policy, name) then table.insert(report.never_fired, name) end
 	end
 	table.sort(report.state)
-	report.errors = check.sorted(errors)
+	report.errors = tables.sorted(errors)
 	return failed
 end
 

@@ -1,8 +1,8 @@
 -- Selects the addresses and names that this node's certificate covers. Pure.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local net = require "core.net"
+local tables = require "util.tables"
 local tls_issue = require "config.tls_issue"
 
 local hosts = {}
@@ -45,7 +45,7 @@ function hosts.required(etcd, f, started)
 	add(set, etcd.tls.issue.names)
 	add(set, etcd.tls.issue.ca_key and etcd.tls.issue.registered) -- a command may refuse them
 	add_listed(set, f)
-	return check.sorted(set)
+	return tables.sorted(set)
 end
 
 ---Returns the hosts to request. etcd also checks a peer's source address, which may be any address of the instance.
@@ -62,7 +62,7 @@ function hosts.requested(etcd, f, required, previous)
 	local others = etcd.tls.issue.ca_key and instance and instance.other_addresses -- a command may refuse them
 	for _, list in pairs(others or {}) do add(set, list) end
 	add(set, type(listen) == "table" and listen.client or nil)
-	return check.sorted(set)
+	return tables.sorted(set)
 end
 
 ---Returns the requested hosts together with the registered names, or nil if they already include those.
@@ -73,7 +73,7 @@ function hosts.with_registered(issue, requested)
 	local set = {}
 	add(set, requested)
 	add(set, issue.registered)
-	local all = check.sorted(set)
+	local all = tables.sorted(set)
 	return #all > #requested and all or nil
 end
 

@@ -43,21 +43,6 @@ function check.shown(value)
 	return is_maker(value) and "a name without its options; add { ... } after the name" or "a " .. type(value)
 end
 
--- The steady order of keys, numbers first.
-local function before(a, b)
-	if type(a) ~= type(b) then return type(a) < type(b) end
-	if type(a) == "string" or type(a) == "number" then return a < b end
-	return tostring(a) < tostring(b)
-end
-
----@return any[]
-function check.sorted(t)
-	local keys = {}
-	for key in pairs(t) do keys[#keys + 1] = key end
-	table.sort(keys, before)
-	return keys
-end
-
 local function of(kind, words)
 	return function(value)
 		if type(value) ~= kind then return words end
@@ -218,7 +203,7 @@ function check.argv(value)
 	if type(value) ~= "table" then return words end
 	if check.dense(value) then return check.dense(value) end
 	if next(value) == nil then return words, nil, "an empty list" end
-	for _, key in ipairs(check.sorted(value)) do
+	for _, key in ipairs(tables.sorted(value)) do
 		local one, place = value[key], math.type(key) == "integer" and key >= 1 and key <= #value
 		if not place or type(one) ~= "string" or one:find "\0" then
 			return words, nil, ("%s as %s"):format(check.shown(one), place and "item " .. key or "the key " .. check.shown(key))
@@ -294,7 +279,7 @@ function check.fields(t, fields, open, owner)
 			faults[#faults + 1] = { key = key, why = "unknown key" .. hint, hint = hint }
 		end
 	end
-	table.sort(faults, function(a, b) return before(a.key, b.key) end)
+	table.sort(faults, function(a, b) return tables.precedes(a.key, b.key) end)
 	for _, name in ipairs(names) do
 		local field = fields[name]
 		if type(field) == "table" and t[name] == nil then
@@ -393,7 +378,7 @@ function check.listen(value)
 	local words = '"any", an IP address or { client = { URL, ... }, peer = { URL, ... } }'
 	if type(value) == "string" then return value ~= "any" and not bindable(value) and words or nil end
 	if type(value) ~= "table" or next(value) == nil then return words end
-	for _, key in ipairs(check.sorted(value)) do
+	for _, key in ipairs(tables.sorted(value)) do
 		if key ~= "client" and key ~= "peer" then return words, nil, "the key " .. check.shown(key) end
 		if type(value[key]) == "table" and check.dense(value[key]) then return check.dense(value[key]) end
 		local wrong = no_url(value[key])

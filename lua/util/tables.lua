@@ -67,4 +67,24 @@ function tables.set(words, prefix)
 	return set
 end
 
+---Orders keys of any type: by the name of the type, and then by value.
+---@param a any
+---@param b any
+---@return boolean
+function tables.precedes(a, b)
+	if type(a) ~= type(b) then return type(a) < type(b) end
+	if type(a) == "string" or type(a) == "number" then return a < b end
+	return tostring(a) < tostring(b)
+end
+
+---Returns the keys of a table in the order of `precedes`.
+---@param t table
+---@return any[]
+function tables.sorted(t)
+	local keys = {}
+	for key in pairs(t) do keys[#keys + 1] = key end
+	table.sort(keys, tables.precedes)
+	return keys
+end
+
 return tables

@@ -1,10 +1,10 @@
 -- Which backups `backup.keep` retains.
 -- SPDX-License-Identifier: MIT
 local backups = require "history.backups"
-local check = require "util.check"
 local date = require "util.date"
 local retention = require "backup.retention"
 local schema = require "config.schema"
+local tables = require "util.tables"
 local timeline_records = require "history.timelines.timeline_records"
 
 describe("tiered retention", function()
@@ -22,7 +22,7 @@ describe("tiered retention", function()
 		for at = date.parse(from), date.parse(to), 1800 do
 			local name, list = os.date("!%Y-%m-%d %H:%M", at), {}
 			set[name] = backup(at, true)
-			for i, key in ipairs(check.sorted(set)) do list[i] = set[key] end
+			for i, key in ipairs(tables.sorted(set)) do list[i] = set[key] end
 			for _, old in ipairs(expired(list, keep)) do set[os.date("!%Y-%m-%d %H:%M", old.at)] = nil end
 		end
 		return set
@@ -30,13 +30,13 @@ describe("tiered retention", function()
 
 	it("keeps the newest of each hour, day and ISO week, across a year's end", function()
 		assert.same({ "2025-12-28 23:30", "2026-01-04 23:30", "2026-01-06 23:30", "2026-01-07 10:30", "2026-01-07 11:30", "2026-01-07 12:00" },
-			check.sorted(simulate({}, "2025-12-01T00:00:00Z", "2026-01-07T12:00:00Z", { hourly = 3, daily = 2, weekly = 3 })))
+			tables.sorted(simulate({}, "2025-12-01T00:00:00Z", "2026-01-07T12:00:00Z", { hourly = 3, daily = 2, weekly = 3 })))
 	end)
 
 	it("does not count the days of an outage", function()
 		local set = simulate({}, "2026-01-01T00:00:00Z", "2026-01-05T12:00:00Z", { daily = 3 })
 		assert.same({ "2026-01-04 23:30", "2026-01-05 12:00", "2026-06-01 00:00" },
-			check.sorted(simulate(set, "2026-06-01T00:00:00Z", "2026-06-01T00:00:00Z", { daily = 3 })))
+			tables.sorted(simulate(set, "2026-06-01T00:00:00Z", "2026-06-01T00:00:00Z", { daily = 3 })))
 	end)
 
 	it("spares an incomplete backup that another node may still be writing", function()

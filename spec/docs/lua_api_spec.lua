@@ -5,7 +5,7 @@ local fs = require "core.fs"
 local libraries = require "config.libraries"
 local sandbox = require "config.sandbox"
 local scratch = require "spec.support.scratch"
-local sorted = require "util.check".sorted
+local sorted = require "util.tables".sorted
 
 local function page(name)
 	return "\n" .. assert(fs.read(("docs/reference/%s.md"):format(name)))

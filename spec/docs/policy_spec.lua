@@ -5,6 +5,7 @@ local fs = require "core.fs"
 local policies = require "config.load"
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
+local tables = require "util.tables"
 
 describe("the policy reference", function()
 	local page = assert(fs.read "docs/reference/policy.md")
@@ -26,7 +27,7 @@ describe("the policy reference", function()
 					end
 				end
 			end
-			assert.same(check.sorted(fields), check.sorted(documented))
+			assert.same(tables.sorted(fields), tables.sorted(documented))
 		end)
 	end
 

@@ -115,7 +115,7 @@ describe("a seat", function()
 		assert.is_false(lease.held(a))
 		assert.same({ true }, { lease.look(b) })
 		assert.is_true(lease.take(b))
-		assert.equal(1, #require "util.check".sorted(server.ttl), "the lease of a try in vain is given back")
+		assert.equal(1, #require "util.tables".sorted(server.ttl), "the lease of a try in vain is given back")
 	end)
 
 	it("counts as lost before etcd lets another have it", function()

@@ -1,9 +1,9 @@
 -- Another cluster at an address that the provider does not list.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
-local check = require "util.check"
 local etcd = require "core.etcd"
 local neighbours = require "facts.neighbours"
+local tables = require "util.tables"
 
 local OTHER = "77"
 
@@ -15,7 +15,7 @@ local function remaining(members, change, other)
 	f.probes["i-x"] = build.probe("x", "refused", { learnt = true })
 	if change then change(f) end
 	neighbours.disregard(f)
-	return table.concat(check.sorted(f.probes)):gsub("i%-", ""), (f.probes["i-c"] or {}).verdict
+	return table.concat(tables.sorted(f.probes)):gsub("i%-", ""), (f.probes["i-c"] or {}).verdict
 end
 
 local function without_discovery(f) f.inventory, f.data_dir = nil, { state = "member", cluster_id = build.CLUSTER } end

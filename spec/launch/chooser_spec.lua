@@ -1,10 +1,10 @@
 -- The invariant of the chooser, on random records, facts and commands.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local chooser = require "launch.chooser"
 local guarded = require "util.guarded"
 local json = require "core.json"
 local minor = require "etcd.version".minor
+local tables = require "util.tables"
 
 local SEEDS = 3000
 local OLD_MEMBER_LIST = "--initial-cluster=old"
@@ -89,7 +89,7 @@ describe("the chooser of etcd's command", function()
 				error(("seed %d chose %s from %s"):format(seed, json.encode(choice), json.encode { record, f, inputs }))
 			end
 		end
-		assert.same({ "PATH", "none", "policy", "previous binary", "previous command line", "rollback" }, check.sorted(kinds))
+		assert.same({ "PATH", "none", "policy", "previous binary", "previous command line", "rollback" }, tables.sorted(kinds))
 	end)
 
 	it("does not change its arguments", function()

@@ -1,8 +1,8 @@
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local fresh = require "spec.support.fresh"
 local fs = require "core.fs"
 local scratch = require "spec.support.scratch"
+local tables = require "util.tables"
 
 local MOUNTINFO = "1 1 8:1 / / rw\n2 1 8:2 / /vol rw\n3 1 8:3 / /fast rw\n"
 local FSTAB = "/dev/sdb /vol ext4 nofail\n"
@@ -83,7 +83,7 @@ describe("launch.job_context", function()
 			assert.equal(case.wal or "/vol/etcd/member/wal", job.resolved_wal)
 			job.volume, job.resolved_wal, job.plain_directory = nil, nil, nil
 			for key, value in pairs(job) do found[key] = value or nil end
-			assert.equal(case[1], table.concat(check.sorted(found), " "))
+			assert.equal(case[1], table.concat(tables.sorted(found), " "))
 		end)
 	end
 

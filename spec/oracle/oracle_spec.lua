@@ -172,7 +172,7 @@ describe("oracle", function()
 	for rule, expected in pairs(repair.harms) do
 		it("finds a harmful repair without " .. rule, function()
 			gate.off(rule)
-			assert.same(expected, require "util.check".sorted((repair.search())))
+			assert.same(expected, require "util.tables".sorted((repair.search())))
 		end)
 	end
 

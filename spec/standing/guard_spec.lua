@@ -1,7 +1,6 @@
 -- The standing, the copy check and the guard together, on a real state directory, a store in memory and a fake clock.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
-local check = require "util.check"
 local etcd = require "core.etcd"
 local fork_state = require "standing.fork_state"
 local fresh = require "spec.support.fresh"
@@ -11,6 +10,7 @@ local origin = require "standing.origin"
 local scratch = require "spec.support.scratch"
 local states = require "etcd.storage.state"
 local stream = require "util.stream"
+local tables = require "util.tables"
 local tasks = require "util.task"
 
 local ORIGINAL = { me = { running = { cluster_id = build.CLUSTER, member_id = build.id "a" }, peer_urls = { build.url "a" } } }
@@ -20,7 +20,7 @@ local function new_store()
 	local store = { what = "the store", files = {} }
 	function store.list()
 		if store.fault == "down" then return nil, "connection refused", "refused" end
-		return check.sorted(store.files)
+		return tables.sorted(store.files)
 	end
 	function store.get(name)
 		if store.fault == "unreadable" then return function() return nil, "I/O error", "io" end end

@@ -1,9 +1,9 @@
 -- Asking through the store, and what an automatic restore makes of the answers, on a store in memory and a fake clock.
 -- SPDX-License-Identifier: MIT
 local archive = require "history.points.archive"
-local check = require "util.check"
 local fresh = require "spec.support.fresh"
 local stream = require "util.stream"
+local tables = require "util.tables"
 local tasks = require "util.task"
 
 local clock = 0
@@ -18,7 +18,7 @@ local function new_store()
 	local store = { what = "the store", files = {}, writes = 0 }
 	function store.list()
 		if store.down then return nil, "connection refused", "refused" end
-		return check.sorted(store.files)
+		return tables.sorted(store.files)
 	end
 	function store.get(name) return stream.of(store.files[name]) end
 	function store.put(name, read)

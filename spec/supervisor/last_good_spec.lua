@@ -6,6 +6,7 @@ local jobs = require "supervisor.jobs"
 local json = require "core.json"
 local schema = require "config.schema"
 local supervisor = require "spec.support.supervisor"
+local tables = require "util.tables"
 
 local DATA = { state = "member", cluster_id = "1", member_id = "2" }
 local FACTS = { data_dir = DATA, me = { name = "a", address = "127.0.0.1", peer_urls = { "url" } }, probes = {} }
@@ -25,7 +26,7 @@ local function restart(policy)
 end
 
 local function names(set)
-	return table.concat(check.sorted(set), " ")
+	return table.concat(tables.sorted(set), " ")
 end
 
 describe("under an invalid policy,", function()

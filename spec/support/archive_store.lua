@@ -4,11 +4,11 @@
 local archive = require "history.points.archive"
 local backups = require "history.backups"
 local catalog = require "history.catalog"
-local check = require "util.check"
 local chunk = require "backup.archive.chunk"
 local crypto = require "core.crypto"
 local json = require "core.json"
 local stored = require "spec.support.stored"
+local tables = require "util.tables"
 local wal_log = require "spec.support.wal_log"
 
 local archive_store = { START = 1700000000 }
@@ -20,7 +20,7 @@ function archive_store.new()
 	local files = {}
 	return setmetatable({
 		what = "/backups", files = files, sequence = 0,
-		list = function() return check.sorted(files) end,
+		list = function() return tables.sorted(files) end,
 		get = function(name)
 			local parts = files[name] and { files[name] }
 			return function()

@@ -11,7 +11,6 @@
 --   files       the contents of further files, by their path in the data directory
 -- SPDX-License-Identifier: MIT
 local bolt = require "spec.support.bolt"
-local check = require "util.check"
 local checks = require "cli.diagnose.checks"
 local etcdutl = require "restore.etcdutl"
 local fresh = require "spec.support.fresh"
@@ -121,7 +120,7 @@ local function measurements(f, given)
 		measured.port[i] = overlay({ url = f.me[kind .. "_urls"][1], kind = kind, own = true, listens = f.me.running ~= nil, queued = 0,
 			outcome = f.me.running and "responded" or "refused", seconds = 0.001 }, (given.port or {})[kind])
 	end
-	for _, key in ipairs(check.sorted(f.probes)) do
+	for _, key in ipairs(tables.sorted(f.probes)) do
 		local probe = f.probes[key]
 		if probe.peer_url ~= f.me.peer_urls[1] then
 			table.insert(measured.peer, peer_like(probe, (given.peer or {})[key] or {}))

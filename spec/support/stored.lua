@@ -1,9 +1,9 @@
 -- stored.lua - a place for backups, in memory: stored { "ff 9 1" } has one of cluster ff at revision 9, taken in the
 -- first minute of 2026.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local crypto = require "core.crypto"
 local json = require "core.json"
+local tables = require "util.tables"
 
 local DATABASE = "a short snapshot\xed\xda\x0c\xed"
 
@@ -35,7 +35,7 @@ function stored.place(list)
 	end
 	return {
 		what = "/backups", files = files,
-		list = function() return check.sorted(files) end,
+		list = function() return tables.sorted(files) end,
 		get = function(name)
 			local parts = { files[name]:sub(1, 3), files[name]:sub(4) }
 			return function() return table.remove(parts, 1) end

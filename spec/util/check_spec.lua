@@ -46,7 +46,6 @@ describe("check.fields", function()
 		local keys = {}
 		for i, fault in ipairs(faults) do keys[i] = fault.key end
 		assert.same({ true, 0.5, 1, "a", "b", "zone" }, keys)
-		assert.same({ 1, 2, "a", "b" }, check.sorted { b = 1, a = 1, 7, 7 })
 	end)
 
 	it("has a field for every other name, or for none, or leaves out what is not misspelt", function()

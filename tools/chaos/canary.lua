@@ -1,9 +1,9 @@
 -- Checks that exactly one cluster serves after a disaster, and that it has the right data. A scenario writes the canary
 -- key before the disaster; a cluster that lacks it counts as empty.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local cluster = require "spec.integration.cluster"
 local crypto = require "core.crypto"
+local tables = require "util.tables"
 local task = require "core.task"
 
 local canary = {}
@@ -15,7 +15,7 @@ canary.KEY = "canary"
 ---@field monitor Task?
 
 local function sample(trial)
-	for _, name in ipairs(check.sorted(trial.world.machines)) do
+	for _, name in ipairs(tables.sorted(trial.world.machines)) do
 		local response = cluster.call(trial.world:client(name), "/v3/kv/range", { key = crypto.base64(canary.KEY) }, nil, 1)
 		if response and trial.served[response.header.cluster_id] ~= false then
 			trial.served[response.header.cluster_id] = response.kvs and crypto.unbase64(response.kvs[1].value) or false

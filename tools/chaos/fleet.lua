@@ -1,7 +1,6 @@
 -- The nodes of one trial, with their services, network and backup store. Faults are injected and recorded here, and
 -- `Fleet:faults` returns those that are in force.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local damage = require "spec.integration.damage"
 local fs = require "core.fs"
 local http = require "core.http"
@@ -11,6 +10,7 @@ local pki = require "spec.integration.pki"
 local proc = require "core.proc"
 local processes = require "tools.chaos.processes"
 local share = require "tools.chaos.share"
+local tables = require "util.tables"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
@@ -295,7 +295,7 @@ end
 function Fleet:resume(nodes, only)
 	for _, node in ipairs(self:list(nodes)) do
 		local paused = node.paused or {}
-		local pids = only or check.sorted(paused)
+		local pids = only or tables.sorted(paused)
 		processes.signal("CONT", pids)
 		for _, pid in ipairs(pids) do paused[pid] = nil end
 		if node.paused == paused and not next(paused) then node.paused = nil end
@@ -560,7 +560,7 @@ function Fleet:describe_faults()
 	local parts = {}
 	for _, node in ipairs(self.nodes) do
 		local faults = self:faults(node)
-		for _, name in ipairs(check.sorted(faults)) do
+		for _, name in ipairs(tables.sorted(faults)) do
 			local detail = type(faults[name]) == "string" and " " .. faults[name] or ""
 			table.insert(parts, ("%s %s%s"):format(node.name, name, detail))
 		end
@@ -573,7 +573,7 @@ end
 ---@return string[] orphans  the IDs of the processes that belonged to no node's tree
 function Fleet:close(copy)
 	self.share:heal()
-	self:power_off(table.concat(check.sorted(self.world.machines), " "))
+	self:power_off(table.concat(tables.sorted(self.world.machines), " "))
 	if copy then proc.run { "cp", "-r", "--sparse=always", self.world.root, copy } end
 	self.network:close()
 	for _, path in ipairs(self.mounts) do world.succeed("umount", "--lazy", path) end

@@ -1,7 +1,6 @@
 -- Runs the seeds that the settings ask for, each through play.lua in its own process and namespaces. Prints the
 -- results, and shortens failed sequences. tools/chaos/run starts it.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local fs = require "core.fs"
 local json = require "core.json"
 local lists = require "tools.chaos.lists"
@@ -9,6 +8,7 @@ local proc = require "core.proc"
 local scenarios = require "tools.chaos.scenarios"
 local settings = require "tools.chaos.settings"
 local shrink = require "tools.chaos.shrink"
+local tables = require "util.tables"
 local task = require "util.task"
 local world = require "spec.integration.world"
 
@@ -81,9 +81,9 @@ local function replay_command(name, input)
 end
 
 local function print_counts(counts)
-	for _, group in ipairs(check.sorted(counts)) do
+	for _, group in ipairs(tables.sorted(counts)) do
 		local parts = {}
-		for i, key in ipairs(check.sorted(counts[group])) do parts[i] = ("%s %d"):format(key, counts[group][key]) end
+		for i, key in ipairs(tables.sorted(counts[group])) do parts[i] = ("%s %d"):format(key, counts[group][key]) end
 		print(("  %s: %s"):format(group, table.concat(parts, ", ")))
 	end
 end

@@ -1,9 +1,9 @@
 -- A directory that every node mounts, for backups and the marker. It can fail or hang for each node separately.
 -- A node's mount is a symbolic link: to the directory, to a regular file, or to a FUSE file system that never responds.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local fs = require "core.fs"
 local proc = require "core.proc"
+local tables = require "util.tables"
 local world = require "spec.integration.world"
 
 local share = {}
@@ -88,7 +88,7 @@ end
 
 ---(waits) Makes every mount work.
 function Share:heal()
-	for _, name in ipairs(check.sorted(self.mounts)) do self:set(name, "up") end
+	for _, name in ipairs(tables.sorted(self.mounts)) do self:set(name, "up") end
 end
 
 ---@param root string

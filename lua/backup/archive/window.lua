@@ -9,9 +9,9 @@
 local ancestry = require "history.timelines.ancestry"
 local archive = require "history.points.archive"
 local backup_order = require "history.timelines.backup_order"
-local check = require "util.check"
 local forks = require "history.timelines.forks"
 local ranges = require "history.points.ranges"
+local tables = require "util.tables"
 
 local window = {}
 
@@ -56,7 +56,7 @@ local function describe(history, cluster_id, settings, kept)
 			position[backup] = #snapshots
 		end
 	end
-	return { history = history, settings = settings, cluster_id = cluster_id, clusters = check.sorted(ids), kept = kept,
+	return { history = history, settings = settings, cluster_id = cluster_id, clusters = tables.sorted(ids), kept = kept,
 		snapshots = snapshots, position = position, age = measure(snapshots, settings.every) }
 end
 

@@ -3,7 +3,6 @@
 -- A failure is a warning only if it would also occur on a real node. If the script has read something that this host or
 -- the sample lacks, such as a file, a --set option or a tag, it is a guess.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local guarded = require "util.guarded"
 local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
@@ -73,7 +72,7 @@ local function watch(policy, f, ...)
 	end)
 	pcall(f, ...)
 	seam.handle(nil)
-	for _, key in ipairs(check.sorted(sandbox.asked)) do
+	for _, key in ipairs(tables.sorted(sandbox.asked)) do
 		seen.input, seen.doubt = true, seen.doubt or not sandbox.args[key] and "a node may have --set " .. key or nil
 	end
 	return seen

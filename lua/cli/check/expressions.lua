@@ -38,7 +38,7 @@ local function name_of(node)
 end
 
 local function names_in(fields)
-	return check.sorted(tables.copy(fields))
+	return tables.sorted(tables.copy(fields))
 end
 
 local function unknown_field(subject, class, key)

@@ -1,6 +1,5 @@
 -- Finds mistakes in the source of the user's scripts, including code that no dry run reaches.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local expressions = require "cli.check.expressions"
 local inference = require "cli.check.inference"
 local lua_parser = require "util.lua_parser"
@@ -45,7 +44,7 @@ end
 ---@return Scripts
 local function parse_scripts()
 	local scripts = { assigned = {}, keys = {}, tested = {}, optional = {}, read = {} }
-	for _, path in ipairs(check.sorted(source.texts)) do
+	for _, path in ipairs(tables.sorted(source.texts)) do
 		local text = source.texts[path]
 		if #text <= MAX_SIZE and not text:find "%f[%w_]_ENV%f[^%w_]" and load(text, "=script", "t") then
 			local nodes, locals = lua_parser.parse(text)

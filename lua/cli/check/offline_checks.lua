@@ -21,6 +21,7 @@ local program = require "launch.program"
 local refused_link = require "report.refused_link"
 local standby = require "util.standby"
 local states = require "etcd.storage.state"
+local tables = require "util.tables"
 local task = require "core.task"
 local tls_files = require "report.tls_files"
 
@@ -53,7 +54,7 @@ local function check_files(found, policy, files)
 			add(finding.level == "error" and found.errors or found.warnings, nil, finding.text)
 		end
 	end
-	for _, path in ipairs(check.sorted(files)) do
+	for _, path in ipairs(tables.sorted(files)) do
 		local text, message, code = fs.read(path)
 		if not text then unreadable(found, path, files[path] .. ": " .. message, code) end
 	end
@@ -97,7 +98,7 @@ local function check_programs(found, policy, programs)
 			:format(flag, flag))
 	end
 	if argv and argv[1] ~= "etcd" then programs[argv[1]] = "exec" end
-	for _, name in ipairs(check.sorted(programs)) do add(found.warnings, programs[name], program.uninstalled(name)) end
+	for _, name in ipairs(tables.sorted(programs)) do add(found.warnings, programs[name], program.uninstalled(name)) end
 end
 
 -- Other nodes learn a name from the roll call, and only for an instance that is listed by address alone.
@@ -150,7 +151,7 @@ local FORMATS = {
 
 -- The program that reads an output may expand a variable, so `${` is wrong only in what etcd-bootstrap uses itself.
 local function check_settings(found, etcd)
-	for _, name in ipairs(check.sorted(etcd.extra)) do
+	for _, name in ipairs(tables.sorted(etcd.extra)) do
 		local value, format = etcd.extra[name], FORMATS[(config_keys[name] or {}).kind]
 		if format and not (value:find "^0?$" or value:find "[$%%{@<`]" or value:lower():find(format[1])) then
 			add(found.warnings, "etcd.extra." .. name, ("etcd refuses %s; write %s"):format(check.shown(value), format[2]))
@@ -189,14 +190,14 @@ end
 -- A file that is only read needs no such check, since the error of the read names the link.
 local function check_links(found, policy)
 	local list = proc.uid() == 0 and written_paths(policy) or {}
-	for _, key in ipairs(check.sorted(list)) do
+	for _, key in ipairs(tables.sorted(list)) do
 		local message, advice = fork.call(list[key], refused_link.find, policy, list[key])
 		add(found.warnings, key, message and message .. (advice and "; " .. advice or ""))
 	end
 end
 
 local function run_validations(found, policy, deferred)
-	for _, name in ipairs(check.sorted(deferred.validations)) do
+	for _, name in ipairs(tables.sorted(deferred.validations)) do
 		local result, message, code = deferred.validations[name] { standby = standby.is(policy) }
 		local instances = type(result) == "table" and inventory.instances(result.instances)
 		if instances then

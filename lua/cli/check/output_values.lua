@@ -61,7 +61,7 @@ local function values_of(code, variable)
 end
 
 local function same_entries(a, b)
-	local function sorted(list) return table.concat(check.sorted(tables.set((list:gsub(",", " ")))), ",") end
+	local function sorted(list) return table.concat(tables.sorted(tables.set((list:gsub(",", " ")))), ",") end
 	return sorted(a) == sorted(b)
 end
 
@@ -235,7 +235,7 @@ function output_values.check(policy, report)
 			add(lost_members(policy, sample, outputs, output))
 		end
 	end
-	for _, path in ipairs(check.sorted(found)) do
+	for _, path in ipairs(tables.sorted(found)) do
 		report(("output %s %s"):format(path, found[path].text), found[path].doubt)
 	end
 end

@@ -5,6 +5,7 @@ local exit = require "reconcile.exit"
 local log = require "core.log"
 local net = require "core.net"
 local pki_directory = require "tls.pki_directory"
+local tables = require "util.tables"
 local tls_issue = require "config.tls_issue"
 local values = require "cli.values"
 
@@ -40,7 +41,7 @@ function subjects.node(words)
 		hosts[host] = true
 	end
 	if words[1]:find "^%*" then return nil, "the first ADDRESS names the files, so it cannot be a wildcard" end
-	return { name = tls_issue.host(words[1]), hosts = check.sorted(hosts) }
+	return { name = tls_issue.host(words[1]), hosts = tables.sorted(hosts) }
 end
 
 ---@return CertificateOrder?, string?
@@ -67,7 +68,7 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(_, options)
-	local role, unknown = values.choice(options.kind, check.sorted(USAGE))
+	local role, unknown = values.choice(options.kind, tables.sorted(USAGE))
 	if not role then return exit.usage("cert: " .. unknown) end
 	local order, message = order_of(options)
 	if not order then return exit.usage(("cert %s: %s"):format(role, message)) end

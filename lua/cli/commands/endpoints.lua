@@ -1,7 +1,6 @@
 -- The `endpoints` command: prints the client URLs, their hosts and ports, or settings for etcdctl or kubeadm.
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local crypto = require "core.crypto"
 local discovery = require "reconcile.observe.discovery"
@@ -13,6 +12,7 @@ local observe = require "reconcile.observe.observe"
 local paths = require "util.paths"
 local registered_names = require "util.registered_names"
 local runs = require "reconcile.runs"
+local tables = require "util.tables"
 local template = require "sdk.template"
 
 -- Where kubeadm keeps these files when it runs etcd itself.
@@ -32,7 +32,7 @@ end
 function formats.hosts(urls)
 	local hosts = {}
 	for _, url in ipairs(urls) do hosts[url:match "^%a+://([^/]*)"] = true end
-	return table.concat(check.sorted(hosts), ",") .. "\n"
+	return table.concat(tables.sorted(hosts), ",") .. "\n"
 end
 
 function formats.env(urls, etcd)
@@ -97,7 +97,7 @@ local function voter_urls(f, cluster)
 		local listed = f.unlisted_host and (instance_of(f, member) or {}).client_url
 		for _, url in ipairs(listed and { listed } or member.client_urls) do urls[url] = true end
 	end
-	return check.sorted(urls)
+	return tables.sorted(urls)
 end
 
 -- A node leaves out the instances that run another cluster than its own.
@@ -111,7 +111,7 @@ local function instance_urls(f, listed, cluster)
 			urls[instance.client_url] = true
 		end
 	end
-	return check.sorted(urls)
+	return tables.sorted(urls)
 end
 
 -- Returns why the voters of a cluster may not be the ones that clients need.

@@ -8,16 +8,17 @@ local legacy = require "config.legacy"
 local namesakes = require "config.namesakes"
 local nearest = require "util.nearest"
 local shipped = require "config.shipped"
+local tables = require "util.tables"
 
 -- Returns the script that a misspelled name, a short name ("hetzner") or a file name most likely means.
 local function suggestion(name)
 	local full_names = {}
-	for _, full in ipairs(check.sorted(shipped.names)) do
+	for _, full in ipairs(tables.sorted(shipped.names)) do
 		local short = full:match "[^.]+$"
 		full_names[full], full_names[short] = full, full_names[short] or full
 	end
 	local dotted = legacy.current_name((name:gsub("%.lua$", ""):gsub("/", ".")))
-	return full_names[nearest.name(dotted, check.sorted(full_names))]
+	return full_names[nearest.name(dotted, tables.sorted(full_names))]
 end
 
 local function path_of(name, directory)

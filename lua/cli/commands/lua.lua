@@ -5,13 +5,13 @@
 --	> facts = testing.facts { me = "a", machines = { a = "live", b = "dead" } }
 --	> policy = testing.load "own.lua"
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local exit = require "reconcile.exit"
 local modules = require "config.modules"
 local proc = require "core.proc"
 local replay = require "recording.replay"
 local sandbox = require "config.sandbox"
 local syntax_errors = require "config.syntax_errors"
+local tables = require "util.tables"
 local task = require "core.task"
 local testing = require "testing.kit"
 
@@ -23,7 +23,7 @@ local function written(value, depth)
 	if next(value) == nil then return getmetatable(value) == false and "a library" or "{}" end
 	if depth > DEEPEST then return "{ ... }" end
 	local lines, indent = {}, ("  "):rep(depth)
-	for i, key in ipairs(check.sorted(value)) do
+	for i, key in ipairs(tables.sorted(value)) do
 		local name = key ~= i and ("[%s] = "):format(written(key, 1)) or ""
 		if type(key) == "string" and key:find "^[%a_][%w_]*$" then name = key .. " = " end
 		lines[i] = indent .. name .. written(value[key], depth + 1)

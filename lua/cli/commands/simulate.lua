@@ -1,6 +1,5 @@
 -- simulate.lua - the `simulate` command: plays random fault scenarios against a policy, in virtual time.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local duration = require "util.duration"
 local exit = require "reconcile.exit"
 local json = require "core.json"
@@ -8,6 +7,7 @@ local plan = require "sdk.plan"
 local proc = require "core.proc"
 local scenario = require "testing.scenario"
 local simulation = require "testing.simulation"
+local tables = require "util.tables"
 local task = require "core.task"
 local terminal = require "util.terminal"
 
@@ -19,7 +19,7 @@ end
 
 local function summary(report)
 	local refusals = {}
-	for i, name in ipairs(check.sorted(report.refusals)) do
+	for i, name in ipairs(tables.sorted(report.refusals)) do
 		refusals[i] = ("%s (%d)"):format(name, report.refusals[name])
 	end
 	local lines = {
@@ -73,7 +73,7 @@ return function(policy, options)
 	end
 	local report, message = simulation.run(policy, {
 		runs = options.runs, seed = options.seed, nodes = options.nodes, zones = options.zones, within = options.within,
-		overrides = check.sorted(options.overrides),
+		overrides = tables.sorted(options.overrides),
 		source = scenario.load_call(options.policy, { set = set, args = args, path = options.path }),
 		progress = function(text)
 			show(text)

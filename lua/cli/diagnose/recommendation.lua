@@ -3,7 +3,6 @@
 local advice = require "restore.advice"
 local ancestry = require "history.timelines.ancestry"
 local catalog = require "history.catalog"
-local check = require "util.check"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
@@ -60,7 +59,7 @@ end
 -- Returns the other nodes that may have data, but have not reported how much.
 local function not_compared(f, d)
 	local names = {}
-	for _, key in ipairs(check.sorted(f.probes)) do
+	for _, key in ipairs(tables.sorted(f.probes)) do
 		local probe = f.probes[key]
 		local name = probe.name or key
 		local survivor = tables.find(d.survivors, "name", name)
@@ -208,7 +207,7 @@ end
 
 -- To a probe, a node that has stopped for an order looks like a foreign server.
 local function find_stopped_peer(run, f)
-	for _, key in ipairs(not f.order and not f.cluster and check.sorted(f.probes) or {}) do
+	for _, key in ipairs(not f.order and not f.cluster and tables.sorted(f.probes) or {}) do
 		local probe = f.probes[key]
 		local order = exchange.may_serve(probe) and (exchange.fetch(run, probe.peer_url) or {}).order
 		local joined = order and f.data_dir.cluster_id == etcd.decimal(order.successor)

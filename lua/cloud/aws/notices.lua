@@ -2,7 +2,6 @@
 -- group, which hold the end back until they are completed.
 -- SPDX-License-Identifier: MIT
 local activity = require "cloud.aws.activity"
-local check = require "util.check"
 local date = require "util.date"
 local groups = require "cloud.aws.groups"
 local json = require "core.json"
@@ -123,7 +122,7 @@ local function read_states(voters, own, deadline)
 		by_region[region] = by_region[region] or {}
 		table.insert(by_region[region], voter.id)
 	end
-	local regions = check.sorted(by_region)
+	local regions = tables.sorted(by_region)
 	local responses = task.map(regions, function(region)
 		return groups.states { ids = by_region[region], region = region, deadline = deadline } or false
 	end) or {}

@@ -3,12 +3,12 @@
 -- whoever asked tells why, and asks again in its next turn.
 -- SPDX-License-Identifier: MIT
 local backoff = require "util.backoff"
-local check = require "util.check"
 local date = require "util.date"
 local http = require "core.http"
 local json = require "core.json"
 local path = require "cloud.rest.path"
 local remote = require "util.remote_errors"
+local tables = require "util.tables"
 local task = require "core.task"
 local throttle = require "util.throttle"
 
@@ -34,7 +34,7 @@ local function words(t)
 	for _, key in ipairs { "message", "error_description", "detail", "error" } do
 		if type(t[key]) == "string" then return t[key] end
 	end
-	for _, key in ipairs(check.sorted(t)) do
+	for _, key in ipairs(tables.sorted(t)) do
 		local found = words(t[key])
 		if found then return found end
 	end

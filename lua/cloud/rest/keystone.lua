@@ -1,10 +1,10 @@
 -- Logs in to OpenStack's identity service and finds the compute endpoint in its service catalog.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clouds_yaml = require "cloud.rest.clouds_yaml"
 local exchange = require "cloud.rest.exchange"
 local log = require "core.log"
 local refusals = require "util.login_lockout"
+local tables = require "util.tables"
 local token = require "cloud.rest.token"
 
 local keystone = {}
@@ -96,9 +96,9 @@ local function compute_url(response, settings)
 	end
 	local advice = "check that the credentials are scoped to a project (OS_PROJECT_NAME)"
 	if next(urls) then
-		advice = "set OS_INTERFACE to " .. table.concat(check.sorted(urls), " or ")
+		advice = "set OS_INTERFACE to " .. table.concat(tables.sorted(urls), " or ")
 	elseif next(regions) then
-		advice = "set OS_REGION_NAME to " .. table.concat(check.sorted(regions), " or ")
+		advice = "set OS_REGION_NAME to " .. table.concat(tables.sorted(regions), " or ")
 	end
 	return nil, ("openstack: the Keystone service catalog has no %s endpoint for Nova%s; %s")
 		:format(table.concat(settings.interfaces, " or "), region and " in " .. region or "", advice), "missing"

@@ -4,6 +4,7 @@
 local check = require "util.check"
 local file = require "util.deferred_checks".file
 local nearest = require "util.nearest"
+local tables = require "util.tables"
 
 local options = {}
 
@@ -48,7 +49,7 @@ end
 function options.labelled(labels, of, word)
 	return function(item)
 		local has = of(item)
-		for _, name in ipairs(check.sorted(labels)) do
+		for _, name in ipairs(tables.sorted(labels)) do
 			local value = type(has) == "table" and has[name] or nil
 			if value == nil and name == labels[name] then
 				return false, ("lacks the %s %s, which the policy's `discover` key requires"):format(word, name)
@@ -95,7 +96,7 @@ end
 ---@return table
 function options.makers(name, makers)
 	return setmetatable(makers, { __index = function(_, key)
-		local hint = nearest.hint(tostring(key), check.sorted(makers))
+		local hint = nearest.hint(tostring(key), tables.sorted(makers))
 		error(("the module %s has no function %s%s"):format(name, tostring(key), hint), 2)
 	end })
 end

@@ -106,7 +106,7 @@ end
 local function why_not(o, why)
 	if why then return why end
 	local words = {}
-	for _, key in ipairs(check.sorted(o.select or {})) do words[#words + 1] = key .. ": " .. tostring(o.select[key]) end
+	for _, key in ipairs(tables.sorted(o.select or {})) do words[#words + 1] = key .. ": " .. tostring(o.select[key]) end
 	return ("does not match the provider's filter (%s)"):format(table.concat(words, ", "))
 end
 

@@ -1,6 +1,6 @@
 -- url.lua - addresses of questions: {word} in them stands for what is known already.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local tables = require "util.tables"
 
 local url = {}
 
@@ -39,7 +39,7 @@ function url.query(parts, here)
 			all[key] = text ~= "" and text or nil
 		end
 	end
-	for i, key in ipairs(check.sorted(all)) do pairs_[i] = url.encode(key) .. "=" .. url.encode(all[key]) end
+	for i, key in ipairs(tables.sorted(all)) do pairs_[i] = url.encode(key) .. "=" .. url.encode(all[key]) end
 	return pairs_[1] and "?" .. table.concat(pairs_, "&") or ""
 end
 

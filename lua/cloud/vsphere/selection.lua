@@ -1,7 +1,7 @@
 -- selection.lua - whether a virtual machine is one of those that a policy asks for, by its extra configuration,
 -- its name, its folder or its tags.  Pure.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local tables = require "util.tables"
 
 local selection = {}
 
@@ -16,7 +16,7 @@ end
 ---@return string[]
 function selection.paths(o)
 	local paths = { o.name and "name" }
-	for _, key in ipairs(check.sorted(o.options)) do paths[#paths + 1] = not o.unkeyed and path(key) or nil end
+	for _, key in ipairs(tables.sorted(o.options)) do paths[#paths + 1] = not o.unkeyed and path(key) or nil end
 	if o.unkeyed and next(o.options) then paths[#paths + 1] = WHOLE end
 	return paths
 end
@@ -43,7 +43,7 @@ end
 ---@param values table  properties by path
 ---@return string?
 function selection.unfit(o, values)
-	for _, key in ipairs(check.sorted(o.options)) do
+	for _, key in ipairs(tables.sorted(o.options)) do
 		local has, wanted = option(values, key), o.options[key]
 		if not has then return ("lacks the required VM advanced setting %s = %q"):format(key, wanted) end
 		if has ~= wanted then

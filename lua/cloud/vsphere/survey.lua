@@ -1,13 +1,13 @@
 -- survey.lua - asks a server for the machines that matter: those that are looked for, this one, and those of
 -- members whose machines are missing.  What makes a machine one of them is read of all, the rest of those alone.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local gone = require "cloud.vsphere.gone"
 local machine = require "cloud.vsphere.machine"
 local net = require "core.net"
 local own = require "cloud.vsphere.own"
 local properties = require "cloud.vsphere.properties"
 local selection = require "cloud.vsphere.selection"
+local tables = require "util.tables"
 local tags = require "cloud.vsphere.tags"
 local tasks = require "util.task"
 local xml = require "core.xml"
@@ -89,7 +89,7 @@ local function relevant(chosen, mine, known)
 	for _, id in ipairs(mine) do listed = listed or chosen[id] end
 	for _, id in ipairs(listed and {} or mine) do all[id] = true end
 	for _, id in ipairs(known) do all[id] = true end
-	return check.sorted(all)
+	return tables.sorted(all)
 end
 
 -- (waits) o: options (values of the extra configuration by key), name (a pattern), folder, tags, network, self;
@@ -119,7 +119,7 @@ function survey.read(session, o, missing)
 	local scan, lost = table.unpack(got)
 	got, why, code = tasks.all(
 		function() return describe(session, o, relevant(scan.chosen, mine, lost.known), scan.chosen) end,
-		function() return describe(session, o, check.sorted(scan.uncertain), scan.chosen) end)
+		function() return describe(session, o, tables.sorted(scan.uncertain), scan.chosen) end)
 	if not got then return nil, why, code end
 	local vms, unreadable = got[1], {}
 	for id, vm in pairs(got[2]) do

@@ -5,9 +5,9 @@
 -- inside a series always means that a file was lost. See docs/internals/stored-formats.md.
 -- SPDX-License-Identifier: MIT
 local backup_order = require "history.timelines.backup_order"
-local check = require "util.check"
 local date = require "util.date"
 local private = require "util.private"
+local tables = require "util.tables"
 
 local archive = {}
 
@@ -124,7 +124,7 @@ local function build(history, cluster_id)
 		if series then series.timeline = backup.timeline end
 		if series and backup_order.is_good(backup) then table.insert(series.bases, backup) end
 	end
-	for i, number in ipairs(check.sorted(by_number)) do list[i] = by_number[number] end
+	for i, number in ipairs(tables.sorted(by_number)) do list[i] = by_number[number] end
 	return list
 end
 

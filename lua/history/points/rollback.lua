@@ -7,7 +7,6 @@ local ancestry = require "history.timelines.ancestry"
 local archive = require "history.points.archive"
 local backup_order = require "history.timelines.backup_order"
 local backups = require "history.backups"
-local check = require "util.check"
 local clock = require "history.points.clock"
 local database = require "etcd.storage.database"
 local forks = require "history.timelines.forks"
@@ -43,7 +42,7 @@ local RECOVERY_WARNING = "An operator has rolled this cluster back to revision %
 
 -- A restore on a minority of the nodes never had quorum, and may have been given up.
 local function is_complete(cluster)
-	return #check.sorted(cluster.members) > #(cluster.record.peer_urls or {}) // 2
+	return #tables.sorted(cluster.members) > #(cluster.record.peer_urls or {}) // 2
 end
 
 ---Returns whether an operator made a restore. An automatic one by an earlier release cannot be told from that.

@@ -5,7 +5,7 @@
 -- again or all its disks were rolled back.
 -- SPDX-License-Identifier: MIT
 local backup_order = require "history.timelines.backup_order"
-local check = require "util.check"
+local tables = require "util.tables"
 
 local ancestry = {}
 
@@ -62,7 +62,7 @@ ancestry.STEP = 1000000000
 
 function ancestry.sorted_clusters(history)
 	local list = {}
-	for i, id in ipairs(check.sorted(history.clusters)) do list[i] = history.clusters[id] end
+	for i, id in ipairs(tables.sorted(history.clusters)) do list[i] = history.clusters[id] end
 	return list
 end
 

@@ -3,8 +3,8 @@
 local ancestry = require "history.timelines.ancestry"
 local archive = require "history.points.archive"
 local backup_order = require "history.timelines.backup_order"
-local check = require "util.check"
 local forks = require "history.timelines.forks"
+local tables = require "util.tables"
 
 local choice = {}
 
@@ -24,7 +24,7 @@ local function check_predecessors(history, head)
 	end
 	local best = head
 	local _, head_reached = archive.beyond(history, head)
-	for _, name in ipairs(check.sorted(ends)) do
+	for _, name in ipairs(tables.sorted(ends)) do
 		local backup = ends[name]
 		local _, reached = archive.beyond(history, backup)
 		if (backup.revision > head.revision or reached > head_reached) and not backup_order.is_lag(backup, head) then
@@ -134,7 +134,7 @@ function choice.ends(history, current)
 		end
 	end
 	for timeline, backup in pairs(last) do names[backup.name], names[(last_good[timeline] or backup).name] = true, true end
-	return check.sorted(names)
+	return tables.sorted(names)
 end
 
 return choice

@@ -12,7 +12,6 @@
 local ancestry = require "history.timelines.ancestry"
 local archive = require "history.points.archive"
 local backup_order = require "history.timelines.backup_order"
-local check = require "util.check"
 local tables = require "util.tables"
 
 local forks = {}
@@ -168,7 +167,7 @@ function forks.unproven_sibling(history, backup)
 		for id in pairs(proven or {}) do line[id] = true end
 		cluster = record and history.clusters[record.parent]
 	end
-	for _, id in ipairs(check.sorted(ancestry.replaced(history, backup.cluster_id))) do
+	for _, id in ipairs(tables.sorted(ancestry.replaced(history, backup.cluster_id))) do
 		local other = not line[id] and backup_order.last_of(history.clusters[id].backups, backup_order.is_good)
 		if other then return other end
 	end
@@ -231,7 +230,7 @@ end
 ---@return string[]
 function forks.unpublished(history, cluster_id, records)
 	local names = {}
-	for _, id in ipairs(check.sorted(records.forks)) do
+	for _, id in ipairs(tables.sorted(records.forks)) do
 		local name = ("%s-%s.%s"):format(cluster_id, id, records.kept[id] and "kept" or "fork")
 		names[#names + 1] = not tables.contains(history.files, name) and name or nil
 	end

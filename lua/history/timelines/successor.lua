@@ -3,7 +3,6 @@
 local ancestry = require "history.timelines.ancestry"
 local archive = require "history.points.archive"
 local backup_order = require "history.timelines.backup_order"
-local check = require "util.check"
 local tables = require "util.tables"
 
 local successor = {}
@@ -72,7 +71,7 @@ local function previous_urls(history, replaces, except)
 		local over = newest and ancestry.is_covered(history, newest, except)
 		for _, url in ipairs(not over and successor.peer_urls(history, id) or {}) do urls[url] = true end
 	end
-	return check.sorted(urls)
+	return tables.sorted(urls)
 end
 
 ---Fills in what a new timeline replaces: its parent, the clusters that this node leaves, and all their relatives.
@@ -115,7 +114,7 @@ function successor.record(history, cluster_id)
 	end
 	local record = tables.copy(known)
 	record.replaces, record.member, record.backup_by, record.unpublished = cluster.replaces, nil, nil, nil
-	record.decided, record.spared = cluster.decided, next(cluster.spared) and check.sorted(cluster.spared) or nil
+	record.decided, record.spared = cluster.decided, next(cluster.spared) and tables.sorted(cluster.spared) or nil
 	record.previous_urls = known.previous_urls or previous_urls(history, cluster.replaces, cluster_id)
 	return record
 end

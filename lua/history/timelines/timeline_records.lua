@@ -4,8 +4,8 @@
 local ancestry = require "history.timelines.ancestry"
 local backup_order = require "history.timelines.backup_order"
 local backups = require "history.backups"
-local check = require "util.check"
 local etcd = require "core.etcd"
+local tables = require "util.tables"
 local tokens = require "etcd.tokens"
 
 local timeline_records = {}
@@ -112,7 +112,7 @@ local function sort_backups(history)
 	backup_order.sort_groups(history.backups, family_of, function(a, b)
 		local first, second = history.clusters[a.cluster_id], history.clusters[b.cluster_id]
 		if first == second then return position[a] < position[b] end
-		local difference = #check.sorted(first.replaces) - #check.sorted(second.replaces)
+		local difference = #tables.sorted(first.replaces) - #tables.sorted(second.replaces)
 		return difference < 0 or difference == 0 and first.id < second.id
 	end)
 end

@@ -1,7 +1,6 @@
 -- Finds the addresses of a bootstrap that listed instances have begun elsewhere than at the primary ones, as 0.6.0 may.
 -- Its cluster ID covers the token, the names and the peer URLs, so recomputing it shows that the bootstrap is the same.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local conclude = require "facts.conclude"
 local etcd = require "core.etcd"
@@ -78,7 +77,7 @@ function bootstrap_addresses.find(run, f, probes)
 	local choices, wanted = candidates(run, f, responses(run, probes))
 	local claim, lists = f.data_dir.claim, {}
 	if claim and not next(wanted) then wanted[claim.cluster_id] = true end
-	local ids = check.sorted(wanted)
+	local ids = tables.sorted(wanted)
 	for n = 0, MAX_TRIES - 1 do
 		local founding = next(wanted) and combination(f, choices, n)
 		if not founding then break end

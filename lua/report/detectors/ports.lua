@@ -2,8 +2,8 @@
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
 local advice = require "report.advice"
-local check = require "util.check"
 local clusters = require "facts.clusters"
+local tables = require "util.tables"
 
 local ports = {}
 
@@ -141,7 +141,7 @@ function ports.detect(s, add)
 	of_own_listener(f, add)
 	of_names(f, add)
 	if s.host.foreign then return end -- the other nodes probably cannot listen either
-	for _, key in ipairs(check.sorted(f.probes)) do
+	for _, key in ipairs(tables.sorted(f.probes)) do
 		local probe, instance = f.probes[key], clusters.instance(f.inventory, key)
 		local other = instance and instance.state ~= "dead" and key ~= f.inventory.self
 		local rejects = probe.cluster_id and (probe.verdict == "unknown" or ports.hide_quorum(f))
@@ -153,7 +153,7 @@ function ports.detect(s, add)
 			group[#group + 1], groups[id], group.peers[probe.peer_url] = key, group, true
 		end
 	end
-	for _, id in ipairs(check.sorted(groups)) do add_group(f, groups[id], add) end
+	for _, id in ipairs(tables.sorted(groups)) do add_group(f, groups[id], add) end
 end
 
 return ports

@@ -132,7 +132,7 @@ end
 -- as long as no other node has started over.
 local function may_join(f, cluster)
 	local id, claim, size = etcd.decimal(cluster.id), f.data_dir.claim, #f.founding.list
-	local installed = #check.sorted(cluster.members)
+	local installed = #tables.sorted(cluster.members)
 	if cluster.backups[1] then return false end
 	if installed <= size // 2 then return true end
 	for _, probe in pairs(f.probes) do
@@ -152,14 +152,14 @@ local function add_timeline(found, f, history, stored)
 	})
 	local own, urls = f.founding and identify(found.steps), {}
 	for _, url in ipairs(stored.peer_urls) do urls[url] = true end
-	for _, id in ipairs(check.sorted(history.clusters)) do
+	for _, id in ipairs(tables.sorted(history.clusters)) do
 		if id ~= own and id ~= stored.cluster_id and ancestry.related(history, id, stored.cluster_id) then
 			table.insert(found.ancestors, (etcd.decimal(id)))
 			local unsaved = not history.clusters[id].backups[1] and ancestry.replaced(history, id)[stored.cluster_id]
 			for _, url in ipairs(unsaved and successor.peer_urls(history, id) or {}) do urls[url] = true end
 		end
 	end
-	found.peer_urls = check.sorted(urls)
+	found.peer_urls = tables.sorted(urls)
 end
 
 -- The service retries after a backoff or a restart. `plan` and `diagnose` only report its last failure.

@@ -1,6 +1,5 @@
 -- Finds the nodes that may have the newest log of a cluster without quorum.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local database = require "etcd.storage.database"
 local known_members = require "reconcile.observe.known_members"
@@ -42,7 +41,7 @@ end
 -- Returns the probes of the other nodes. One that is probed at several addresses counts once.
 local function peers(f)
 	local by_name = {}
-	for _, key in ipairs(check.sorted(f.probes)) do
+	for _, key in ipairs(tables.sorted(f.probes)) do
 		local probe = f.probes[key]
 		local name = probe.name or key
 		local is_peer = probe.peer_url ~= f.me.peer_urls[1] and (name ~= f.me.name or clusters.instance(f.inventory, key))

@@ -2,7 +2,6 @@
 -- whether another node is recovering at the same time.
 -- SPDX-License-Identifier: MIT
 local ancestry = require "history.timelines.ancestry"
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
@@ -85,7 +84,7 @@ local function outlived(run, f, history)
 	end
 	for id in pairs(found) do ids[assert(etcd.decimal(id))] = true end
 	for _, id in ipairs(f.forks or {}) do ids[id] = true end
-	return check.sorted(ids)
+	return tables.sorted(ids)
 end
 
 -- A recovery that this node recorded but never installed may be repeated under the same ID, unless the other nodes
@@ -97,7 +96,7 @@ local function taken_ids(run, f, history)
 		if not history.clusters[record.cluster_id].backups[1] then ids[assert(etcd.decimal(record.cluster_id))] = nil end
 	end
 	for _, id in ipairs(f.forks) do ids[id] = true end
-	return check.sorted(ids)
+	return tables.sorted(ids)
 end
 
 -- Until it has had quorum, restored data is only the backup. Its log then has one entry for each member.

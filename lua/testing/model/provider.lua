@@ -1,6 +1,5 @@
 -- provider.lua - the simulated provider: an exhaustive instance list that trails the truth by `lag` seconds.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local tables = require "util.tables"
 
 ---@class model.Provider
@@ -39,7 +38,7 @@ function provider.discover(world, node)
 	local state, instances = world.provider, {}
 	if state.down then return nil, "the provider is down" end
 	if not state.listed[node.instance.id] then return nil, "this node is not in the instance list" end
-	for i, id in ipairs(check.sorted(state.listed)) do instances[i] = tables.copy(state.listed[id]) end
+	for i, id in ipairs(tables.sorted(state.listed)) do instances[i] = tables.copy(state.listed[id]) end
 	return {
 		self = node.instance.id, instances = instances, desired = state.desired, complete = true, gone = "dead",
 		lag = state.lag, source = "testing", resolved = {}, read = world.now, same_since = world.now,

@@ -3,6 +3,7 @@
 local check = require "util.check"
 local etcd = require "core.etcd"
 local lazy = require "util.lazy"
+local tables = require "util.tables"
 local nearest = lazy "util.nearest"
 local quote = lazy "util.template.quote"
 
@@ -25,11 +26,11 @@ for name in pairs(check.ours) do STANDARD[name] = true end
 
 local function syntax_help(values)
 	return ("write {{NAME}} or {{NAME|QUOTING}}. QUOTING is one of %s. NAME is a variable from etcd.extra or one of %s")
-		:format(table.concat(check.sorted(quote), ", "), table.concat(check.sorted(values), ", "))
+		:format(table.concat(tables.sorted(quote), ", "), table.concat(tables.sorted(values), ", "))
 end
 
 local function unset_message(placeholder, values)
-	local names = check.sorted(values)
+	local names = tables.sorted(values)
 	local meant = nearest.name(placeholder.name, names)
 	return ("%s: {{%s}} is not set; %s"):format(placeholder.location, placeholder.name,
 		meant and ("did you mean %s?"):format(meant) or "the available names are " .. table.concat(names, ", "))
@@ -44,7 +45,7 @@ local function parse_placeholder(body, location)
 	if not name or (bar == "") ~= (quoting == "") then
 		return nil, ("{{%s}} is not a valid placeholder"):format(body)
 	elseif bar == "|" and not quote[quoting] then
-		return nil, ("{{%s}}: unknown quoting %s%s"):format(body, quoting, nearest.hint(quoting, check.sorted(quote)))
+		return nil, ("{{%s}}: unknown quoting %s%s"):format(body, quoting, nearest.hint(quoting, tables.sorted(quote)))
 	end
 	return { name = name, quote = quote[quoting], location = location }
 end

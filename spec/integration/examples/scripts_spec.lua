@@ -1,10 +1,10 @@
 -- The guides' limit of one eviction an hour, and their start script, on real etcd.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
-local check = require "util.check"
 local cluster = require "spec.integration.cluster"
 local pki = require "spec.integration.pki"
 local proc = require "core.proc"
+local tables = require "util.tables"
 local task = require "util.task"
 local testing = require "testing.kit"
 local world = require "spec.integration.world"
@@ -85,7 +85,7 @@ describe("the eviction guide's limit", function()
 		assert.equal(0, first:exit(), first:log())
 		local logs, removed = first:log() .. second:log(), {}
 		for id in logs:gmatch "removed member (%x+)" do removed[id] = true end
-		assert.equal(2, #check.sorted(removed), logs)
+		assert.equal(2, #tables.sorted(removed), logs)
 
 		local recorded = assert(proc.run { "find", recording, "-type", "f", "-exec", "cat", "{}", "+", timeout = 60 }).stdout
 		assert.matches("/v3/auth/authenticate", recorded, 1, true)

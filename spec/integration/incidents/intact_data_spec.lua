@@ -2,7 +2,6 @@
 -- look as if a part were lost. SEED= chooses the instants, and ROUNDS= how often each kind is tried.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
-local check = require "util.check"
 local cluster = require "spec.integration.cluster"
 local core = require "core.wal"
 local damage = require "spec.integration.damage"
@@ -142,7 +141,7 @@ describe("intact data #invariant", function()
 				return w:put(NAMES[writes % #NAMES + 1], "load", "x")
 			end)
 			for _ = 1, ROUNDS do
-				for _, instant in ipairs(check.sorted(INSTANTS)) do
+				for _, instant in ipairs(tables.sorted(INSTANTS)) do
 					w:converge "a b c"
 					local name = NAMES[math.random(#NAMES)]
 					INSTANTS[instant](w, name)
@@ -150,7 +149,7 @@ describe("intact data #invariant", function()
 				end
 			end
 			for _, name in ipairs(NAMES) do w:must_get(name, "restored", "yes") end
-			for _, sign in ipairs(check.sorted(w.counts)) do io.write(("etcd %s, %s: %d\n"):format(version, sign, w.counts[sign])) end
+			for _, sign in ipairs(tables.sorted(w.counts)) do io.write(("etcd %s, %s: %d\n"):format(version, sign, w.counts[sign])) end
 		end)
 	end
 end)

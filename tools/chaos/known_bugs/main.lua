@@ -2,11 +2,11 @@
 -- bug is no longer found, and with 2 if no row is selected.
 -- SPDX-License-Identifier: MIT
 local bugs = require "tools.chaos.known_bugs.bugs"
-local check = require "util.check"
 local fs = require "core.fs"
 local lists = require "tools.chaos.lists"
 local proc = require "core.proc"
 local settings = require "tools.chaos.settings"
+local tables = require "util.tables"
 local task = require "util.task"
 local verdict = require "tools.chaos.known_bugs.verdict"
 
@@ -20,7 +20,7 @@ end
 
 local function describe(bug)
 	local words = {}
-	for i, name in ipairs(check.sorted(bug.settings)) do words[i] = ("%s=%q"):format(name, bug.settings[name]) end
+	for i, name in ipairs(tables.sorted(bug.settings)) do words[i] = ("%s=%q"):format(name, bug.settings[name]) end
 	return ("%s on %s"):format(table.concat(words, " "), bug.release or "this build")
 end
 

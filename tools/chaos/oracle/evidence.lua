@@ -1,6 +1,5 @@
 -- Pure queries on the truth, which the oracle's rules share.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local lists = require "tools.chaos.lists"
 local tables = require "util.tables"
 
@@ -60,7 +59,7 @@ function evidence.clusters(truth)
 	for _, node in ipairs(truth.nodes) do
 		if node.cluster then ids[node.cluster] = true end
 	end
-	return #check.sorted(ids)
+	return #tables.sorted(ids)
 end
 
 ---Returns whether most members at the node's Raft index have another revision. etcd 3.4 can diverge by itself: after a
@@ -81,7 +80,7 @@ end
 
 -- A partition can keep a node from joining, but it does not stop a voter's etcd.
 local function has_reason_to_be_down(truth, node)
-	return lists.any(check.sorted(node.faults), function(kind) return kind ~= "cut_from" or not is_voter(truth, node) end)
+	return lists.any(tables.sorted(node.faults), function(kind) return kind ~= "cut_from" or not is_voter(truth, node) end)
 end
 
 -- A node that was replaced is no fault.
@@ -120,7 +119,7 @@ function evidence.faults(truth)
 	kinds.cut_from, kinds.marker = nil, truth.marker and kinds.store or nil
 	for i = 1, truth.cuts do kinds["cut " .. i] = true end
 	if not next(kinds) and not lists.all(nodes, function(node) return node.serves end) then return { "not serving" } end
-	return check.sorted(kinds)
+	return tables.sorted(kinds)
 end
 
 return evidence

@@ -3,7 +3,6 @@
 local net = require "core.net"
 local advice = require "report.advice"
 local certificates = require "etcd.certificates"
-local check = require "util.check"
 local clusters = require "facts.clusters"
 local connection = require "cli.diagnose.connection"
 local duration = require "util.duration"
@@ -49,7 +48,7 @@ local function targets(f)
 				url = member.peer_urls[1], gone = is_gone(f, member) })
 		end
 	end
-	for _, key in ipairs(cluster and cluster.members[1] and {} or check.sorted(f.probes)) do
+	for _, key in ipairs(cluster and cluster.members[1] and {} or tables.sorted(f.probes)) do
 		local probe = f.probes[key]
 		if not tables.contains(f.me.peer_urls, probe.peer_url) then
 			table.insert(list, { name = probe.name or key, url = probe.peer_url })
@@ -134,7 +133,9 @@ local function summarize(samples)
 	table.sort(times)
 	parts[1] = ("%d of %d connections succeeded"):format(#times, #samples) .. (times[1] and (" in %s (median), at most %s")
 		:format(duration.measured(times[(#times + 1) // 2]), duration.measured(times[#times])) or "")
-	for _, message in ipairs(check.sorted(errors)) do table.insert(parts, ("%s (%d)"):format(message, errors[message])) end
+	for _, message in ipairs(tables.sorted(errors)) do
+		table.insert(parts, ("%s (%d)"):format(message, errors[message]))
+	end
 	return #times, table.concat(parts, "; ")
 end
 

@@ -1,10 +1,10 @@
 -- The listed nodes become one healthy cluster at the listed URLs, or name what prevents it. No node takes a place in
 -- the neighbour's cluster, and two data sets never pass as one. The checks use only commands, endpoints and etcd.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local client = require "tools.chaos.client"
 local fleet = require "tools.chaos.fleet"
 local lists = require "tools.chaos.lists"
+local tables = require "util.tables"
 
 local invariants = {}
 
@@ -47,7 +47,7 @@ end
 ---@param trial AdoptionTrial
 ---@param node AdoptionNode
 function invariants.has_writes(trial, node)
-	local expected = check.sorted(trial.acknowledged)
+	local expected = tables.sorted(trial.acknowledged)
 	local found = trial:expect("formation", node.name .. " serves reads", function() return client.writes(node) end)
 	local lost = lists.filter(expected, function(number) return not found[number] end)
 	if lost[1] then trial:fail("lost-write", "%s lacks the writes %s", node.name, table.concat(lost, " ")) end

@@ -1,12 +1,12 @@
 -- The methods of a trial of the scenario `autoscaling`: they start and stop nodes as the simulated group says.
 -- SPDX-License-Identifier: MIT
 local autoscaling = require "spec.integration.autoscaling"
-local check = require "util.check"
 local fleet = require "tools.chaos.fleet"
 local generator = require "tools.chaos.scenarios.autoscaling.generator"
 local invariants = require "tools.chaos.scenarios.autoscaling.invariants"
 local json = require "core.json"
 local lists = require "tools.chaos.lists"
+local tables = require "util.tables"
 local task = require "core.task"
 local templates = require "tools.chaos.scenarios.autoscaling.templates"
 local world = require "spec.integration.world"
@@ -128,7 +128,7 @@ end
 
 local function describe(event)
 	local words = { event.kind }
-	for _, key in ipairs(check.sorted(event)) do
+	for _, key in ipairs(tables.sorted(event)) do
 		local shown = key ~= "kind" and key ~= "index" and key ~= "time"
 		words[#words + 1] = shown and ("%s=%s"):format(key, json.encode(event[key]):gsub('"', "")) or nil
 	end
@@ -178,8 +178,8 @@ function trial:create_group()
 	self.template, self.misnamed, self.list = template, setup.misnamed, { instances = {} }
 	self.group = autoscaling.start(HOST, self.world.root)
 	self:defer(function() self.group:stop() end)
-	self.readings = generator.readings(setup, check.sorted(self.group:control "readings"))
-	self:log("readings: %s", table.concat(lists.filter(check.sorted(self.readings), function(name)
+	self.readings = generator.readings(setup, tables.sorted(self.group:control "readings"))
+	self:log("readings: %s", table.concat(lists.filter(tables.sorted(self.readings), function(name)
 		return self.readings[name]
 	end), " "))
 	self.group:create {

@@ -1,9 +1,9 @@
 -- Each fault must have its effect on the nodes that it names and on no others, and the fleet must know of it.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
-local check = require "util.check"
 local processes = require "tools.chaos.processes"
 local share = require "tools.chaos.share"
+local tables = require "util.tables"
 local task = require "util.task"
 
 local invariants = {}
@@ -12,7 +12,7 @@ local CURL_RESULTS = { [0] = "ok", [7] = "refused", [28] = "dropped" }
 
 -- Takes connections such as "a b 2379", and the expected result of each.
 local function expect(fleet, expected)
-	assert(task.map(check.sorted(expected), function(connection)
+	assert(task.map(tables.sorted(expected), function(connection)
 		local from, to, port = connection:match "(%l) (%l) (%d+)"
 		local timeout = expected[connection] == "dropped" and "1" or "30"
 		local run = fleet.world:process(from, { "curl", "-s", "--noproxy", "*", "-m", timeout,

@@ -1,11 +1,11 @@
 -- The operations of the maintenance scenario. Their number must have no factor in common with that of the faults.
 -- SPDX-License-Identifier: MIT
 local Trial = require "tools.chaos.scenarios.maintenance.trial"
-local check = require "util.check"
 local cluster = require "spec.integration.cluster"
 local crypto = require "core.crypto"
 local fleet = require "tools.chaos.fleet"
 local pki = require "spec.integration.pki"
+local tables = require "util.tables"
 local world = require "spec.integration.world"
 
 ---@class MaintenanceOperation
@@ -120,7 +120,7 @@ end
 local repair = { name = "repair", disruptions = 1, sizes = { 3, 5, 5 }, moments = { "first" }, targets = { "other" } }
 
 function repair.prepare(trial)
-	local node, key = trial.fleet.nodes[math.random(#trial.fleet.nodes)], check.sorted(trial.writer.acked)[1]
+	local node, key = trial.fleet.nodes[math.random(#trial.fleet.nodes)], tables.sorted(trial.writer.acked)[1]
 	trial.world:must_get(node.name, key, key)
 	trial.world:must_put(node.name, "later", "entry") -- damage at the very end of a WAL counts as a torn write
 	trial.world:must_put(node.name, "last", "entry")
@@ -129,7 +129,7 @@ end
 
 function repair.start(trial, node)
 	trial:power_off(node)
-	fleet.corrupt(node, "wal", check.sorted(trial.writer.acked)[1])
+	fleet.corrupt(node, "wal", tables.sorted(trial.writer.acked)[1])
 	trial.fleet:start(node)
 	return function() return trial.world:asides(node.name)[1] and trial.world:health(node.name) end
 end

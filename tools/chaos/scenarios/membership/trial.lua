@@ -1,7 +1,6 @@
 -- The methods of a membership trial: each node's service manager, the provider, the limit on lost disks, and the
 -- playing of a schedule. Nothing here is random.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local cluster = require "spec.integration.cluster"
 local faults = require "tools.chaos.scenarios.membership.faults"
 local fleet = require "tools.chaos.fleet"
@@ -10,6 +9,7 @@ local generator = require "tools.chaos.scenarios.membership.generator"
 local json = require "core.json"
 local lists = require "tools.chaos.lists"
 local settings = require "tools.chaos.settings"
+local tables = require "util.tables"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
@@ -158,7 +158,7 @@ end
 ---@param lost table<string, true>
 ---@return boolean
 function Trial:is_minority(lost)
-	return #check.sorted(lost) <= (#self.slots - 1) // 2
+	return #tables.sorted(lost) <= (#self.slots - 1) // 2
 end
 
 ---Returns whether a disk may be lost, and counts it as lost if so. A majority of the disks must remain, and every WAL
@@ -176,7 +176,7 @@ function Trial:may_destroy(node)
 	end
 	self.destroyed = lost
 	if not self:is_minority(lost) then
-		self.void = self.void or "a majority of the disks was destroyed: " .. table.concat(check.sorted(lost), " ")
+		self.void = self.void or "a majority of the disks was destroyed: " .. table.concat(tables.sorted(lost), " ")
 	end
 	return true
 end

@@ -12,6 +12,7 @@ local check = require "util.check"
 local policy = require "tools.chaos.scenarios.mistakes.policy"
 local schema = require "config.schema"
 local sequence = require "tools.chaos.scenarios.mistakes.sequence"
+local tables = require "util.tables"
 
 local catalog = {}
 
@@ -114,14 +115,14 @@ end
 function catalog.list(setup)
 	local list, tree = {}, policy.correct(setup)
 	local function add(kind, target, value) table.insert(list, { kind = kind, target = target, value = value }) end
-	for _, above in ipairs(check.sorted(schema.tables)) do
+	for _, above in ipairs(tables.sorted(schema.tables)) do
 		local fields = schema.tables[above]
 		-- A key of etcd.tls.issue says nothing new if the table that it needs is absent.
-		for _, key in ipairs((above == "upgrade" or policy.get(tree, above)) and check.sorted(fields) or {}) do
+		for _, key in ipairs((above == "upgrade" or policy.get(tree, above)) and tables.sorted(fields) or {}) do
 			add_key(add, tree, above == "" and key or above .. "." .. key, fields[key])
 		end
 	end
-	for _, path in ipairs(check.sorted(BY_KEY)) do
+	for _, path in ipairs(tables.sorted(BY_KEY)) do
 		for _, value in ipairs(policy.get(tree, path:match "^([^&]*)%." or "") and BY_KEY[path] or {}) do
 			add("wrong", path, value)
 		end

@@ -1,7 +1,7 @@
 -- The correct policy of the nodes, as a tree whose leaves are Lua source, so that a mistake can edit any key. Pure.
 -- In the source, NODE is the node's directory, SHARED that of all nodes, and ADDRESS maps names to addresses.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local tables = require "util.tables"
 
 local policy = {}
 
@@ -76,7 +76,7 @@ end
 local function source_of(tree, indent)
 	if type(tree) == "string" then return tree end
 	local lines = { (tree[CONSTRUCTOR] and tree[CONSTRUCTOR] .. " " or "") .. "{" }
-	for _, key in ipairs(check.sorted(tree)) do
+	for _, key in ipairs(tables.sorted(tree)) do
 		if key ~= CONSTRUCTOR then
 			table.insert(lines, ("%s\t%s%s,"):format(indent, math.type(key) and "" or key .. " = ",
 				source_of(tree[key], indent .. "\t")))

@@ -1,12 +1,12 @@
 -- Adds the acts and conditions that need a supervisor to those of membership/faults.lua.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local crypto = require "core.crypto"
 local fleet = require "tools.chaos.fleet"
 local fs = require "core.fs"
 local json = require "core.json"
 local lists = require "tools.chaos.lists"
 local membership = require "tools.chaos.scenarios.membership.faults"
+local tables = require "util.tables"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
@@ -140,7 +140,7 @@ end
 -- A member that joined late got the early keys in a snapshot, so its WAL lacks them. Damage to the very last entries
 -- would look like a torn write.
 local function key_to_damage(trial, how)
-	local keys = check.sorted(trial.writer.acked)
+	local keys = tables.sorted(trial.writer.acked)
 	return keys[how == "wal" and math.max(1, #keys - 50) or 1]
 end
 
