@@ -15,9 +15,9 @@ end
 
 -- A package may require itself and packages of a lower layer.
 local LAYERS = {
-	util = 1, etcd = 2, facts = 3, cloud = 3, sdk = 4, config = 5, history = 6, launch = 6, tls = 6, report = 7,
-	standing = 7, reconcile = 8, operations = 9, backup = 9, recording = 9, restore = 10, supervisor = 11, testing = 11,
-	cli = 12,
+	util = 1, script = 2, etcd = 3, start_guard = 3, facts = 4, cloud = 4, sdk = 5, config = 6, history = 7, launch = 7,
+	tls = 7, report = 8, standing = 8, reconcile = 9, operations = 10, backup = 10, recording = 10, restore = 11,
+	supervisor = 12, testing = 12, cli = 13,
 }
 local EDITABLE = set_of "policies providers registrars stores templates"
 local ANNOTATIONS = set_of "lua/globals.lua lua/types.lua"

@@ -6,7 +6,7 @@
 -- the next one if it stands alone. At the head of a function or above the SPDX line of a file, it covers all of that.
 -- SPDX-License-Identifier: MIT
 package.path = arg[0]:gsub("[^/]*$", "../lua/?.lua", 1)
-local lua_parser = require "util.lua_parser"
+local lua_parser = require "script.lua_parser"
 local tables = require "util.tables"
 
 local EDGE = "lua/report/attribution.lua"

@@ -1,7 +1,7 @@
 -- policy-types.lua - renders lua/config/schema.lua as the annotations of a loaded policy in lua/types.lua.
 -- What a user may write, such as "10m" for a duration, is typed by lua/cli/editor.lua instead.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local tables = require "util.tables"
 
 local policy_types = {}

@@ -1,6 +1,6 @@
 -- Writes the files with which lua-language-server checks policies and their specs, and returns its settings.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local embed = require "core.embed"
 local fs = require "core.fs"
 local getenv = require "util.getenv"

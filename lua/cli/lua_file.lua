@@ -29,7 +29,7 @@ local function offer_globals(path, text)
 	local globals
 	setmetatable(_G, { __index = function(_, name)
 		if type(name) ~= "string" or debug.getinfo(2, "S").source ~= "@" .. path then return nil end
-		globals = globals or select(3, with_builtins(require, "util.lua_parser").parse(text))
+		globals = globals or select(3, with_builtins(require, "script.lua_parser").parse(text))
 		return not (globals[name] or {}).assigned and with_builtins(find_library, name) or nil
 	end })
 end

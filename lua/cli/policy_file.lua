@@ -3,7 +3,7 @@
 local datadir = require "etcd.storage.datadir"
 local definitions = require "cli.definitions"
 local fs = require "core.fs"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local lazy = require "util.lazy"
 local guard = lazy "standing.guard"
 local sample_output = lazy "launch.sample_output"

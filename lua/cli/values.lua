@@ -1,6 +1,6 @@
 -- values.lua - parsers for option values. Each returns the value, or nil and a message.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local duration = require "util.duration"
 local gate = require "core.gate"
 local lazy = require "util.lazy"

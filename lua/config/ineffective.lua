@@ -1,11 +1,11 @@
 -- Finds policy settings that are valid but have no effect. They cause warnings, not errors, because existing clusters
 -- must keep starting. Only the bootstrap of a cluster whose TLS settings would be ignored is refused.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local lazy = require "util.lazy"
 local nearest = lazy "util.nearest"
 local paths = lazy "util.paths"
-local registered_names = require "util.registered_names"
+local registered_names = require "script.registered_names"
 local tables = require "util.tables"
 
 local ineffective = {}

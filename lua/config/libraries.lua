@@ -3,15 +3,15 @@
 local embed = require "core.embed"
 local legacy = require "config.legacy"
 local primitive = require "util.primitive"
-local sealed = require "util.sealed"
-local source = require "util.source"
+local sealed = require "script.sealed"
+local source = require "script.source"
 
 local libraries = {}
 
 ---Libraries that are also globals, and the module behind each.
 ---@type table<string, string>
 libraries.globals = {
-	task = "util.task", log = "core.log", http = "config.http", json = "core.json", net = "core.net",
+	task = "script.task", log = "core.log", http = "config.http", json = "core.json", net = "core.net",
 	xml = "core.xml", fs = "core.fs", inventory = "sdk.inventory", template = "config.template",
 	flags = "config.flags", ids = "etcd.ids", inherited = "config.inherited", options = "sdk.options",
 }
@@ -77,7 +77,7 @@ end
 
 ---Returns the proxy of a library, or nil if there is no such library.
 ---@param name string
----@param seal function?  a realm of util.sealed; default: that of policy files
+---@param seal function?  a realm of script.sealed; default: that of policy files
 ---@return any
 function libraries.get(name, seal)
 	name = legacy.aliases[name] or name

@@ -1,7 +1,7 @@
 -- maintenance.lua - calls the editable maintenance rules.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local guarded = require "util.guarded"
+local check = require "script.check"
+local guarded = require "script.guarded"
 local modules = require "config.modules"
 local schema = require "config.schema"
 

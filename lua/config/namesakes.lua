@@ -2,7 +2,7 @@
 -- existed. In 0.2.0, stores/ was an ordinary directory, and there were no rules for repairs and rollouts.
 -- SPDX-License-Identifier: MIT
 local shipped = require "config.shipped"
-local source = require "util.source"
+local source = require "script.source"
 local tables = require "util.tables"
 
 local namesakes = {}

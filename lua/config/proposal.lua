@@ -1,7 +1,7 @@
 -- proposal.lua - reads what a policy's `decide` returned as a plan, or says why it is none.  Fields that no plan has
 -- are left out; one that looks like a misspelt field is a fault.  Pure.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local etcd = require "core.etcd"
 local gate = require "core.gate"
 

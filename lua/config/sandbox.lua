@@ -2,12 +2,12 @@
 -- library, our own libraries by short names, and every provider, policy, registrar and marker by its name alone.  What
 -- is not used is not loaded.
 -- SPDX-License-Identifier: MIT
-local holes = require "util.holes"
+local holes = require "script.holes"
 local modules = require "config.modules"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
 local shipped = require "config.shipped"
-local source = require "util.source"
+local source = require "script.source"
 local stdlib = require "config.stdlib"
 
 local sandbox = {}

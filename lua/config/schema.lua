@@ -1,7 +1,7 @@
 -- Every key of a policy file. Its validation, default, flag and types all derive from its entry here; run `make docs`
 -- after a change.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local net = require "core.net"
 local tables = require "util.tables"
 local tls_issue = require "config.tls_issue"

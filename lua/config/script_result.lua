@@ -1,8 +1,8 @@
 -- Checks that a user's script returned what its callers expect.
 -- SPDX-License-Identifier: MIT
-local holes = require "util.holes"
+local holes = require "script.holes"
 local shipped = require "config.shipped"
-local source = require "util.source"
+local source = require "script.source"
 local tables = require "util.tables"
 
 local script_result = {}

@@ -1,7 +1,7 @@
 -- The part of Lua's standard library that policy files and scripts see.
 -- SPDX-License-Identifier: MIT
 local libraries = require "config.libraries"
-local sealed = require "util.sealed"
+local sealed = require "script.sealed"
 
 local FUNCTIONS = {
 	"assert", "error", "ipairs", "next", "pairs", "pcall", "rawequal", "rawget", "rawlen", "rawset", "select", "tonumber",
@@ -68,7 +68,7 @@ end
 ---Returns an _ENV that has the standard library and `globals`, and refuses assignments.
 ---@param globals table<string, any>  receives the standard library
 ---@param resolve fun(globals: table, name: string): any  called for every other name
----@param seal function?  the realm of the library proxies; see util.sealed
+---@param seal function?  the realm of the library proxies; see script.sealed
 ---@return table
 function stdlib.environment(globals, resolve, seal)
 	for _, name in ipairs(FUNCTIONS) do globals[name] = _G[name] end

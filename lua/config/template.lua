@@ -1,16 +1,16 @@
 -- Finds and renders an output template: a function, a script in templates/, or a text file.
 -- Together with sdk.template, this is the global `template`.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local fs = require "core.fs"
 local modules = require "config.modules"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
 local shipped = require "config.shipped"
-local source = require "util.source"
-local text_template = later "util.template.text"
+local source = require "script.source"
+local text_template = later "script.template.text"
 local textfile = require "util.textfile"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 
 local template = {}
 for name, value in pairs(require "sdk.template") do template[name] = value end

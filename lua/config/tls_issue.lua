@@ -1,7 +1,7 @@
 -- Finds the keys that conflict with etcd.tls.issue, and derives the TLS settings that it implies.
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
-local registered_names = require "util.registered_names"
+local registered_names = require "script.registered_names"
 
 local tls_issue = {}
 

@@ -1,12 +1,12 @@
 -- Checks the table that a policy file returns against config.schema, rejects conflicting keys, and fills in defaults.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local guarded = require "util.guarded"
-local holes = require "util.holes"
+local check = require "script.check"
+local guarded = require "script.guarded"
+local holes = require "script.holes"
 local ineffective = require "config.ineffective"
 local modules = require "config.modules"
 local schema = require "config.schema"
-local source = require "util.source"
+local source = require "script.source"
 local tables = require "util.tables"
 local template = require "config.template"
 local tls_issue = require "config.tls_issue"

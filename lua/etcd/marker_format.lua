@@ -1,6 +1,6 @@
 -- Encodes, parses and validates the marker.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local etcd = require "core.etcd"
 local format = require "util.format"
 local json = require "core.json"

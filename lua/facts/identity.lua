@@ -1,9 +1,9 @@
 -- identity.lua - the names and URLs of this machine and of the others, by the policy's etcd.name, etcd.address, ports
 -- and schemes.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local net = require "core.net"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local private = require "util.private"
 local tables = require "util.tables"
 

@@ -5,7 +5,7 @@
 -- SPDX-License-Identifier: MIT
 local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local metadata = require "history.metadata"
 local net = require "core.net"
 local tables = require "util.tables"

@@ -1,7 +1,7 @@
 -- Validates the documents that describe backups and timelines, and reads them from a store. NAME.json describes the
 -- backup NAME.db. It is written last, so a backup without it is incomplete. See docs/internals/stored-formats.md.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local format = require "util.format"
 local json = require "core.json"
 local textfile = require "util.textfile"
@@ -35,7 +35,7 @@ local function by_cluster(fields)
 		if type(value) ~= "table" then return "an object" end
 		local valid = {}
 		for key, entry in pairs(value) do
-			valid[key] = not id(key) and format.fields(entry, fields)
+			valid[key] = not id(key) and check.stored(entry, fields)
 			if not valid[key] then return "an object with valid entries" end
 		end
 		return nil, valid
@@ -45,7 +45,7 @@ end
 metadata.id, metadata.by_cluster = id, by_cluster
 
 local function target(value)
-	local known = type(value) == "table" and format.fields(value, { revision = count, index = count, time = count })
+	local known = type(value) == "table" and check.stored(value, { revision = count, index = count, time = count })
 	return not known and "an object with a revision and an index" or nil, known
 end
 
@@ -69,7 +69,7 @@ local FORKS = by_cluster { revision = { count, needed = true }, taken = count, s
 ---@param document any
 ---@return TimelineRecord?
 function metadata.record(document)
-	return format.fields(document, RECORD)
+	return check.stored(document, RECORD)
 end
 
 ---Returns a copy of a record without the fields that concern only this node.
@@ -141,7 +141,7 @@ function metadata.read(store, backup)
 	local record = metadata.record(document.timeline)
 	document.timeline = record and record.cluster_id == backup.cluster_id and record or nil
 	document.sequence, document.forks = select(2, count(document.sequence)), select(2, FORKS(document.forks))
-	document.archive = format.fields(document.archive, POSITION)
+	document.archive = check.stored(document.archive, POSITION)
 	return document
 end
 

@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local tables = require "util.tables"
 local template = require "config.template"
 

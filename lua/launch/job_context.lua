@@ -4,10 +4,10 @@
 -- SPDX-License-Identifier: MIT
 local drop_ins = require "launch.drop_ins"
 local fs = require "core.fs"
-local guard = require "util.template.guard"
+local guard = require "start_guard.guard"
 local mounts = require "etcd.storage.mounts"
 local paths = require "util.paths"
-local quote = require "util.template.quote"
+local quote = require "script.template.quote"
 local tables = require "util.tables"
 local template = require "config.template"
 local version = require "etcd.version"

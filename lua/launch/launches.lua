@@ -1,6 +1,6 @@
 -- launches.lua - the record of etcd's launches. Only this file reads and writes its keys in the state directory.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local privilege = require "core.privilege"
 local redaction = require "launch.redaction"
 local tables = require "util.tables"

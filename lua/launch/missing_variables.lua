@@ -1,12 +1,12 @@
 -- Finds the variables that etcd needs and would not get from a policy's outputs.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local lazy = require "util.lazy"
 local config = lazy "launch.config"
 local config_keys = lazy "etcd.config_keys"
 local overrides = require "etcd.overrides"
 local paths = lazy "util.paths"
-local standby = require "util.standby"
+local standby = require "script.standby"
 local tables = require "util.tables"
 
 local missing_variables = {}

@@ -2,10 +2,10 @@
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local log = require "core.log"
-local check = require "util.check"
+local check = require "script.check"
 local sandbox = require "config.sandbox"
 local secrets = require "util.secrets"
-local source = require "util.source"
+local source = require "script.source"
 local tables = require "util.tables"
 
 local redaction = {}

@@ -3,7 +3,7 @@
 local lazy = require "util.lazy"
 local config = lazy "launch.config"
 local config_keys = lazy "etcd.config_keys"
-local guard = lazy "util.template.guard"
+local guard = lazy "start_guard.guard"
 local missing_variables = require "launch.missing_variables"
 local tables = require "util.tables"
 local template = require "config.template"

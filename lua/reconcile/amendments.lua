@@ -3,7 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local gate = require "core.gate"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local lazy = require "util.lazy"
 local tables = require "util.tables"
 local task = require "core.task"

@@ -9,9 +9,9 @@
 -- SPDX-License-Identifier: MIT
 local actions = require "reconcile.apply.actions"
 local backoff = require "util.backoff"
-local check = require "util.check"
+local check = require "script.check"
 local facts = require "sdk.facts"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local plans = require "sdk.plan"
 local report = require "report.plan"
 local secrets = require "util.secrets"

@@ -1,7 +1,7 @@
 -- exit.lua - exit statuses, and the mapping from errors and reconcile results to them.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
-local source = require "util.source"
+local source = require "script.source"
 local lazy = require "util.lazy"
 local report = lazy "report.plan"
 local steps = lazy "reconcile.apply.history"

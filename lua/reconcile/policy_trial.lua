@@ -4,7 +4,7 @@
 local clusters = require "facts.clusters"
 local conclude = require "facts.conclude"
 local fork = require "util.fork"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local journal = require "facts.journal"
 local marker = require "standing.marker"
 local partial_list = require "reconcile.observe.partial_list"

@@ -17,7 +17,7 @@ local privilege = require "core.privilege"
 local proc = require "core.proc"
 local report = require "report.plan"
 local secrets = require "util.secrets"
-local source = require "util.source"
+local source = require "script.source"
 local textfile = require "util.textfile"
 
 local record = {}

@@ -5,7 +5,7 @@
 -- forgotten the first one's votes and writes.
 -- SPDX-License-Identifier: MIT
 local catalog = require "history.catalog"
-local check = require "util.check"
+local check = require "script.check"
 local clusters = require "facts.clusters"
 local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"

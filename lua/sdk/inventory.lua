@@ -4,9 +4,9 @@
 -- SPDX-License-Identifier: MIT
 local json = require "core.json"
 local net = require "core.net"
-local check = require "util.check"
-local holes = require "util.holes"
-local standby = require "util.standby"
+local check = require "script.check"
+local holes = require "script.holes"
+local standby = require "script.standby"
 local tables = require "util.tables"
 local textfile = require "util.textfile"
 
@@ -422,7 +422,7 @@ inventory.reject_unlisted = standby.error_unless
 ---@param name string  identifies the input, for example by its path
 ---@param validate DeferredCheck
 function inventory.on_check(name, validate)
-	require("util.deferred_checks").add(name, validate)
+	require("script.deferred_checks").add(name, validate)
 end
 
 local fixed_sizes = setmetatable({}, { __mode = "k" })

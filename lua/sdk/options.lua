@@ -2,8 +2,8 @@
 --
 --	local o = options.read("mycloud", given, { zone = { options.text, needed = true }, port = options.port })
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local deferred_checks = require "util.deferred_checks"
+local check = require "script.check"
+local deferred_checks = require "script.deferred_checks"
 local lazy = require "util.lazy"
 local tables = require "util.tables"
 local nearest = lazy "util.nearest"

@@ -1,13 +1,13 @@
 -- sdk.plan: builds plans, their messages, and policies from lists of rules.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local clusters = require "facts.clusters"
 local data_sets = require "facts.data_sets"
 local duration = require "util.duration"
 local etcd = require "core.etcd"
 local liveness = require "facts.liveness"
-local rule = require "util.rule"
-local standby = require "util.standby"
+local rule = require "script.rule"
+local standby = require "script.standby"
 local tables = require "util.tables"
 local tokens = require "etcd.tokens"
 

@@ -1,8 +1,8 @@
 -- sdk.retry: retries with exponential backoff and jitter.
 -- SPDX-License-Identifier: MIT
 local backoff = require "util.backoff"
-local check = require "util.check"
-local task = require "util.task"
+local check = require "script.check"
+local task = require "script.task"
 
 local function fraction(value)
 	if check.number(value) or value < 0 or value > 1 then return "a number from 0 to 1" end

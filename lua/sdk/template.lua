@@ -1,10 +1,10 @@
 -- sdk.template: building blocks for output templates, which turn a node's etcd configuration into a file.
 -- SPDX-License-Identifier: MIT
 local lazy = require "util.lazy"
-local guard = lazy "util.template.guard"
-local quote = lazy "util.template.quote"
+local guard = lazy "start_guard.guard"
+local quote = lazy "script.template.quote"
 local shell = lazy "util.shell"
-local text_template = lazy "util.template.text"
+local text_template = lazy "script.template.text"
 
 ---@alias Template fun(config: Config): string?, string?, Code?
 
@@ -107,7 +107,7 @@ end
 ---@return Template
 function template.with_absolute_paths(render)
 	return function(config)
-		local absolute, message, code = require "util.template.absolute"(config)
+		local absolute, message, code = require "script.template.absolute"(config)
 		if not absolute then return nil, message, code end
 		return render(absolute)
 	end

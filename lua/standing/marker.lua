@@ -4,11 +4,11 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local format = require "etcd.marker_format"
-local check = require "util.check"
+local check = require "script.check"
 local tables = require "util.tables"
 local tasks = require "util.task"
 local guard = require "standing.guard"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local origin = require "standing.origin"
 
 local marker = { text = format.text, parse = format.parse }

@@ -4,7 +4,7 @@
 -- Invariant: the old cluster and an ordered successor never both serve, and neither do two successors. A node stops for
 -- one order until that is cancelled, and an order completes only when most voters that may have data have stopped.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local format = require "util.format"
 local json = require "core.json"
 local metadata = require "history.metadata"
@@ -82,10 +82,10 @@ function orders.parse(document)
 	for _, id in ipairs(type(document.cancelled) == "table" and document.cancelled or {}) do
 		if not metadata.id(id) and #cancelled < KEPT then cancelled[#cancelled + 1] = id end
 	end
-	return { order = format.fields(document.order, ORDER), cancelled = cancelled,
+	return { order = check.stored(document.order, ORDER), cancelled = cancelled,
 		obstacle = math.type(document.obstacle) == "integer" and document.obstacle or nil,
 		issuing = document.issuing == true or nil, provisional = document.provisional == true or nil,
-		stopped = format.fields(document.stopped, STOPPED) }
+		stopped = check.stored(document.stopped, STOPPED) }
 end
 
 ---Returns the order that keeps a cluster stopped, if one is known.

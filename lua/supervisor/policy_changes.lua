@@ -9,7 +9,7 @@ local command_line = require "config.command_line"
 local modules = require "config.modules"
 local once = require "util.once"
 local paths = require "util.paths"
-local source = require "util.source"
+local source = require "script.source"
 local tables = require "util.tables"
 
 ---@class WatchedFile

@@ -1,10 +1,10 @@
 -- cluster.lua - `testing.cluster`: a simulated cluster in virtual time, with its events and queries.
 -- The parts of the model are in testing/model/; docs/guides/simulation.md says what it leaves out.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local clusters = require "facts.clusters"
 local etcd = require "testing.model.etcd"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local history = require "testing.model.history"
 local identity = require "facts.identity"
 local inventory = require "sdk.inventory"

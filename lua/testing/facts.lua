@@ -6,7 +6,7 @@
 -- voters runs; every other machine that lives waits with an empty disk; who is dead is so for an hour.  What follows
 -- from that is concluded by facts/conclude.lua, as in a run.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local conclude = require "facts.conclude"
 local etcd = require "core.etcd"
 local facts = require "facts.clusters"
@@ -18,7 +18,7 @@ local model = require "testing.model.etcd"
 local policies = require "config.load"
 local rollcall = require "facts.rollcall"
 local schema = require "config.schema"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local tables = require "util.tables"
 
 local build = {}

@@ -1,7 +1,7 @@
 -- http_mock.lua - answers that a test has written for http.request.  A real server on this machine gives them, so that
 -- one that is late, cut or no HTTP at all is taken as in a run.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local http = require "core.http"
 local nearest = require "util.nearest"
 local serve = require "core.serve"

@@ -2,7 +2,7 @@
 -- restart and shares it with no other node, while all simulated nodes share it for ever.
 -- SPDX-License-Identifier: MIT
 local modules = require "config.modules"
-local source = require "util.source"
+local source = require "script.source"
 local tables = require "util.tables"
 
 local kept_state = {}

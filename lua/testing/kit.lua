@@ -3,7 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local approval = require "reconcile.approval"
 local build = require "testing.facts"
-local check = require "util.check"
+local check = require "script.check"
 local config = require "launch.config"
 local date = require "util.date"
 local fs = require "core.fs"
@@ -21,7 +21,7 @@ local simulation = require "testing.simulation"
 local tables = require "util.tables"
 local task = require "core.task"
 local turns = require "reconcile.reconcile"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 
 local testing = {}
 

@@ -3,7 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local etcd = require "testing.model.etcd"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local modules = require "config.modules"
 local policies = require "config.load"
 local system_clock = require "testing.model.system_clock"

@@ -1,6 +1,6 @@
 -- shrink.lua - reduces a failing scenario until no fault can be removed from it.
 -- SPDX-License-Identifier: MIT
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local scenario = require "testing.scenario"
 local simulated = require "testing.cluster"
 

@@ -1,9 +1,6 @@
 -- The compatibility rule for stored JSON documents: no `format` field means format 1, readers ignore unknown keys, and
 -- a newer format is refused. See docs/internals/stored-formats.md.
 -- SPDX-License-Identifier: MIT
-local lazy = require "util.lazy"
-local check = lazy "util.check"
-
 local format = {}
 
 ---Checks that this version can read a decoded document. Call it before validating the other fields. A document that
@@ -21,17 +18,6 @@ function format.check(document, name)
 	end
 	return nil, ("%s has format %d, but this version of etcd-bootstrap supports up to format 1; upgrade etcd-bootstrap")
 		:format(name, number), "parse"
-end
-
----Returns the known fields of a stored object, or nil if one is invalid. check.fields alone would reject near misses.
----@param document any
----@param fields table<any, function|table>
----@return table?
-function format.fields(document, fields)
-	local given = {}
-	for key in pairs(type(document) == "table" and fields or {}) do given[key] = document[key] end
-	local known, faults = check.fields(given, fields)
-	return not faults and known or nil
 end
 
 return format

@@ -2,10 +2,16 @@
 -- SPDX-License-Identifier: MIT
 local lazy = require "util.lazy"
 local paths = lazy "util.paths"
-local quote = lazy "util.template.quote"
 local terminal = lazy "util.terminal"
 
 local shell = {}
+
+---Returns a string in single quotes, in which nothing but the quote itself has a meaning.
+---@param text string  without a NUL byte
+---@return string
+function shell.quoted(text)
+	return "'" .. text:gsub("'", "'\\''") .. "'"
+end
 
 ---Returns a string as one shell word, quoted only if necessary. A byte that a terminal or the log would alter is left
 ---to printf.
@@ -13,7 +19,7 @@ local shell = {}
 ---@return string
 function shell.word(text)
 	if text:find "^[%w_@%%+=:,./-]+$" then return text end
-	if utf8.len(text) and terminal.escape(text) == text and not text:find "%c" then return (assert(quote.sh(text))) end
+	if utf8.len(text) and terminal.escape(text) == text and not text:find "%c" then return shell.quoted(text) end
 	return ([["$(printf '%s')"]]):format(text:gsub("[^%w_./]", function(byte) return ("\\%03o"):format(byte:byte()) end))
 end
 

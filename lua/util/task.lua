@@ -3,7 +3,6 @@
 
 local core = require "core.task"
 local backoff = require "util.backoff"
-local check = require "util.check"
 local duration = require "util.duration"
 local primitive = require "util.primitive"
 local signals = require "util.signals"
@@ -103,23 +102,18 @@ function task.within(seconds, f, ...)
 	end)
 end
 
-local RETRY = {
-	deadline = { check.number, needed = true }, base = { check.seconds_or_none, default = 0.2 },
-	cap = { check.seconds_or_none, default = 10 }, when = check.func, random = { check.func, default = math.random },
-}
-
 --- (waits) Calls f until it gives something, fails with a code that is not worth another try, or the
 --- deadline is near.  Pauses are random between 0 and base, 2 base, 4 base ... up to cap.
 ---@param o {deadline: number, base: number?, cap: number?, when: (fun(code: Code): boolean)?, random: (fun(): number)?}
 ---@return any ...  of the last call
 function task.retry(o, f)
-	o = check.read("task.retry", o, RETRY)
-	o.cap = math.max(o.cap, o.base)
+	local base = o.base or 0.2
+	local delays = { base = base, cap = math.max(o.cap or 10, base), random = o.random }
 
 	return backoff.retry(o.deadline, function(failures)
 		local r = table.pack(f())
 		local again = r[1] == nil and (not o.when or o.when(r[3]))
-		return again and backoff.delay(failures, o), table.unpack(r, 1, r.n)
+		return again and backoff.delay(failures, delays), table.unpack(r, 1, r.n)
 	end)
 end
 

@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local modules = require "config.modules"
 local scratch = require "spec.support.scratch"
-local sealed = require "util.sealed"
+local sealed = require "script.sealed"
 local template = require "config.template"
 
 local CONFIG = {

@@ -1,6 +1,6 @@
 -- policy_spec.lua - docs/reference/policy.md lists exactly the keys that a policy accepts, with their defaults.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local fs = require "core.fs"
 local policies = require "config.load"
 local proc = require "core.proc"

@@ -1,6 +1,6 @@
 -- The rule restore, and the plans of policies/rules/restore.lua that it judges.
 -- SPDX-License-Identifier: MIT
-local copy = require "util.guarded".copy
+local copy = require "script.guarded".copy
 local etcd = require "core.etcd"
 local gate = require "core.gate"
 local steady = require "policies.steady"

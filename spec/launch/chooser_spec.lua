@@ -1,7 +1,7 @@
 -- The invariant of the chooser, on random records, facts and commands.
 -- SPDX-License-Identifier: MIT
 local chooser = require "launch.chooser"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local json = require "core.json"
 local minor = require "etcd.version".minor
 local tables = require "util.tables"

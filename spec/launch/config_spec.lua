@@ -1,12 +1,12 @@
 -- From what the gate allowed to the ETCD_* values, and how machines are named and reached.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
-local check = require "util.check"
+local check = require "script.check"
 local config = require "launch.config"
 local ids_of = require("core.etcd").identify
 local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 
 -- A permit as the gate hands it out.
 local function permit(allowed)

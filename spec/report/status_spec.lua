@@ -41,7 +41,7 @@ local REGISTERED = {
 describe("overview", function()
 	it("escapes control characters in every field", function()
 		local odd = "x\27[2J\r\nforged\a\u{9b}\u{202e}\xff"
-		local f = require "util.guarded".copy(facts(SEEN))
+		local f = require "script.guarded".copy(facts(SEEN))
 		local cluster, instance = f.clusters[1], f.inventory.instances[2]
 		f.cluster, cluster.alarms = cluster, { { alarm = odd, member_id = "255" } }
 		cluster.members[1].name, cluster.members[2].peer_urls[1], f.probes.a.version, f.probes.a.why = odd, odd, odd, odd

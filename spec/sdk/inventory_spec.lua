@@ -139,7 +139,7 @@ describe("inventory", function()
 	it("lets every list of a standby's discovery lack it, and none afterwards", function()
 		local function make() return inventory { self = "b", complete = true, instances = { { id = "a" } } } end
 		do
-			local _ <close> = require "util.standby".discovery()
+			local _ <close> = require "script.standby".discovery()
 			inventory.own("b", { standby = true })
 			assert.same({ "b", "b" }, { assert(make()).self, assert(make()).self })
 		end

@@ -1,6 +1,6 @@
 -- Which policy keys and jobs are saved with the last good launch, for a start with an invalid policy.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local fresh = require "spec.support.fresh"
 local jobs = require "supervisor.jobs"
 local json = require "core.json"
@@ -30,7 +30,7 @@ local function names(set)
 end
 
 describe("under an invalid policy,", function()
-	setup(function() schema.defaults "keep" end) -- util.check caches the names of a table's keys at their first use
+	setup(function() schema.defaults "keep" end) -- script.check caches the names of a table's keys at their first use
 	after_each(function() schema.tables.keep.novel = nil end)
 
 	for _, value in ipairs { 7, 0 } do

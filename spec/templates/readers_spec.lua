@@ -1,7 +1,7 @@
 -- Every format is read back by the programs that it is for, on random hostile values: what a template writes arrives
 -- as it was, and what it refuses is what that reader cannot be given.  VALUES=10000 SEED=1 for more, and for others.
 -- SPDX-License-Identifier: MIT
-local quote = require "util.template.quote"
+local quote = require "script.template.quote"
 local readers = require "spec.support.readers"
 local scratch = require "spec.support.scratch"
 local template = require "config.template"

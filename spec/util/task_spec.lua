@@ -98,13 +98,6 @@ describe("task", function()
 	end)
 
 	describe("retry", function()
-		it("says what an option is that it does not know", function()
-			local fine, why = pcall(task.retry, { deadline = 1, bse = 1 }, function() end)
-			assert.is_false(fine)
-			assert.truthy(why:find("task.retry: unknown option bse; did you mean base?", 1, true), why)
-			assert.is_false((pcall(task.retry, {}, function() end)))
-		end)
-
 		local function failing(times, code)
 			local calls = 0
 			return function()

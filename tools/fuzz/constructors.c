@@ -6,7 +6,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
 	static bool ready;
-	lua_State *L = datadir_state("util/constructors", "rewrite");
+	lua_State *L = datadir_state("script/constructors", "rewrite");
 
 	if (!ready) {
 		ready = true;

@@ -1,6 +1,6 @@
--- Valid Lua must still be valid after util.constructors has rewritten it, unless it then exceeds one of Lua's limits.
+-- Valid Lua must still be valid after script.constructors has rewritten it, unless it then exceeds one of Lua's limits.
 -- SPDX-License-Identifier: MIT
-local constructors = require "util.constructors"
+local constructors = require "script.constructors"
 
 return function(text)
 	if not load(text, "=input", "t") then return end

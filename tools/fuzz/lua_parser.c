@@ -6,7 +6,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
 	static bool ready;
-	lua_State *L = datadir_state("util/lua_parser", "parse");
+	lua_State *L = datadir_state("script/lua_parser", "parse");
 
 	if (!ready) {
 		ready = true;

@@ -1,6 +1,6 @@
--- util.lua_parser accepts all valid Lua, and finds the globals that Lua's compiler finds.
+-- script.lua_parser accepts all valid Lua, and finds the globals that Lua's compiler finds.
 -- SPDX-License-Identifier: MIT
-local lua_parser = require "util.lua_parser"
+local lua_parser = require "script.lua_parser"
 
 -- Inside a function, a name that the text does not declare becomes an upvalue.
 local function is_free(text, name)

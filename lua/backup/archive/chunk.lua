@@ -1,7 +1,7 @@
 -- The format of a chunk of the WAL archive; see docs/internals/stored-formats.md. A chunk says how long it is and
 -- carries its own checksum, so chunks can be joined and verified without the key that decrypts them.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local crypto = require "core.crypto"
 local encoding = require "backup.encoding"
 local format = require "util.format"

@@ -3,7 +3,7 @@
 -- A failure is a warning only if it would also occur on a real node. If the script has read something that this host or
 -- the sample lacks, such as a file, a --set option or a tag, it is a guess.
 -- SPDX-License-Identifier: MIT
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
 local lint = require "cli.check.lint"
@@ -11,10 +11,10 @@ local paths = require "util.paths"
 local proposal = require "config.proposal"
 local samples = require "testing.samples"
 local sandbox = require "config.sandbox"
-local sealed = require "util.sealed"
+local sealed = require "script.sealed"
 local seam = require "core.seam"
-local source = require "util.source"
-local standby = require "util.standby"
+local source = require "script.source"
+local standby = require "script.standby"
 local tables = require "util.tables"
 local task = require "core.task"
 

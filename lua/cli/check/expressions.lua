@@ -2,7 +2,7 @@
 -- Each function takes a node with that tag, and returns a finding or nothing. If a correct script can look the same, a
 -- second result says how.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local inference = require "cli.check.inference"
 local nearest = require "util.nearest"
 local tables = require "util.tables"

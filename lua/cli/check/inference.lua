@@ -3,7 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local embed = require "core.embed"
 local modules = require "config.modules"
-local sealed = require "util.sealed"
+local sealed = require "script.sealed"
 
 local inference = {}
 

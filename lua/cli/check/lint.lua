@@ -2,10 +2,10 @@
 -- SPDX-License-Identifier: MIT
 local expressions = require "cli.check.expressions"
 local inference = require "cli.check.inference"
-local lua_parser = require "util.lua_parser"
+local lua_parser = require "script.lua_parser"
 local schema = require "config.schema"
-local source = require "util.source"
-local standby = require "util.standby"
+local source = require "script.source"
+local standby = require "script.standby"
 local tables = require "util.tables"
 local template = require "config.template"
 

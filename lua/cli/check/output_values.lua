@@ -1,14 +1,14 @@
 -- Compares what the user's templates write for a sample node with that node's configuration. The program that reads
 -- an output is unknown, so each check returns its finding, and why that is a guess if some reader would make it untrue.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local config = require "launch.config"
 local config_keys = require "etcd.config_keys"
-local guard = require "util.template.guard"
-local guarded = require "util.guarded"
+local guard = require "start_guard.guard"
+local guarded = require "script.guarded"
 local modules = require "config.modules"
 local shipped = require "config.shipped"
-local standby = require "util.standby"
+local standby = require "script.standby"
 local tables = require "util.tables"
 local template = require "config.template"
 

@@ -1,6 +1,6 @@
 -- The `cert` command: creates a CA, and client and node certificates.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local exit = require "reconcile.exit"
 local log = require "core.log"
 local net = require "core.net"

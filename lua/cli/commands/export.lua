@@ -1,6 +1,6 @@
 -- The `export` command: writes a built-in script to the place where it overrides the built-in one.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local embed = require "core.embed"
 local exit = require "reconcile.exit"
 local fs = require "core.fs"

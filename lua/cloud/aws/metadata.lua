@@ -2,7 +2,7 @@
 -- the SDKs do.  One token serves the whole process, tasks that ask for the same thing at the same time share one
 -- request, and answers are remembered.  The service is never asked through a proxy.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local http = require "core.http"
 local json = require "core.json"
 local log = require "core.log"

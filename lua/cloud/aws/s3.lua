@@ -1,7 +1,7 @@
 -- s3.lua - objects in S3: whole ones, read and written in one request, and large ones in parts.
 -- SPDX-License-Identifier: MIT
 local arguments = require "cloud.aws.api.arguments"
-local check = require "util.check"
+local check = require "script.check"
 local crypto = require "core.crypto"
 local farewell = require "util.cleanup"
 local pagination = require "util.pagination"

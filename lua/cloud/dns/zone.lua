@@ -1,7 +1,7 @@
 -- zone.lua - what the registrars of DNS zones share: records of the members are read, compared with what is
 -- wanted, and what differs is written at once; again where others have changed the zone meanwhile.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local records = require "cloud.dns.records"
 local task = require "core.task"
 

@@ -1,8 +1,8 @@
 -- options.lua - what the maker of a cloud's provider is given: the options that all of them take, its own, and beside
 -- them the labels or tags that choose the machines.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local file = require "util.deferred_checks".file
+local check = require "script.check"
+local file = require "script.deferred_checks".file
 local nearest = require "util.nearest"
 local tables = require "util.tables"
 

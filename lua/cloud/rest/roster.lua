@@ -1,7 +1,7 @@
 -- roster.lua - puts what a cloud's API said together into one list of machines, and says whether that is proven to be
 -- all of them.  Pure.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local date = require "util.date"
 local member_name = require "util.member_name"
 local net = require "core.net"

@@ -10,7 +10,7 @@
 local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local mounts = require "etcd.storage.mounts"
 local ownership = require "etcd.storage.ownership"
 local paths = require "util.paths"

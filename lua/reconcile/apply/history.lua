@@ -4,7 +4,7 @@
 local log = require "core.log"
 local task = require "core.task"
 local tasks = require "util.task"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local observers = require "reconcile.observers"
 local once = require "util.once"
 local private = require "util.private"

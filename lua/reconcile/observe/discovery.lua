@@ -9,11 +9,11 @@ local facts = require "facts.clusters"
 local identity = require "facts.identity"
 local later = require "util.lazy"
 local inventories = later "sdk.inventory"
-local standby = require "util.standby"
+local standby = require "script.standby"
 local tables = require "util.tables"
 local tasks = require "util.task"
 local throttle = require "util.throttle"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local private = require "util.private"
 
 local machines = {}

@@ -3,7 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local net = require "core.net"
-local check = require "util.check"
+local check = require "script.check"
 local discovery = require "reconcile.observe.discovery"
 local identity = require "facts.identity"
 local lazy = require "util.lazy"

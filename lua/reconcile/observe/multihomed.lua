@@ -4,7 +4,7 @@
 -- A node without data ignores its own past unless a cluster responds, because the nodes of a bootstrap must all
 -- arrive at the same addresses.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local clusters = require "facts.clusters"
 local hostnames = require "reconcile.observe.hostnames"
 local identity = require "facts.identity"

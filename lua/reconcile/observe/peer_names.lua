@@ -2,7 +2,7 @@
 --
 -- The names are part of the cluster ID that the roll call agrees on, so a wrong one only delays a bootstrap.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local identity = require "facts.identity"
 local private = require "util.private"
 local tables = require "util.tables"

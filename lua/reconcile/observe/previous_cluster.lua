@@ -6,7 +6,7 @@ local lazy = require "util.lazy"
 local backups = lazy "history.backups"
 local command_line = lazy "config.command_line"
 local conclude = require "facts.conclude"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local private = require "util.private"
 local task = require "util.task"
 

@@ -3,7 +3,7 @@
 local task = require "core.task"
 local comparison = require "reconcile.observe.comparison"
 local conclude = require "facts.conclude"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local probes = require "reconcile.observe.probes"
 
 ---@param run Run

@@ -4,7 +4,7 @@
 local ancestry = require "history.timelines.ancestry"
 local backoff = require "util.backoff"
 local catalog = require "history.catalog"
-local check = require "util.check"
+local check = require "script.check"
 local conclude = require "facts.conclude"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"

@@ -5,7 +5,7 @@
 -- passes, which is far cheaper than a pass.
 -- SPDX-License-Identifier: MIT
 local gate = require "core.gate"
-local guarded = require "util.guarded"
+local guarded = require "script.guarded"
 local system_clock = require "testing.model.system_clock"
 local task = require "core.task"
 

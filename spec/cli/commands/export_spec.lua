@@ -88,7 +88,7 @@ describe("export", function()
 	end)
 
 	it("loads the policy despite an endless loop in a rule, and recovers when the file is deleted", function()
-		local guarded = require "util.guarded"
+		local guarded = require "script.guarded"
 		local limit = guarded.CPU_LIMIT
 		finally(function() guarded.CPU_LIMIT = limit end)
 		guarded.CPU_LIMIT = 0.05

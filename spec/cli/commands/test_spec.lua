@@ -39,7 +39,7 @@ describe("etcd-bootstrap test", function()
 	end)
 
 	it("runs what lies there, with the free names of a policy file, and ends as busted does", function()
-		here:write("util/check.lua", "error 'the program takes nothing from here'")
+		here:write("script/check.lua", "error 'the program takes nothing from here'")
 		here:write("policies/mine.lua", "return { decide = steady.decide }")
 		here:write("p.lua", "return { discover = static { '127.0.0.2', self = '127.0.0.2' }, decide = mine.decide }")
 		here:write("p_spec.lua", [[
@@ -64,7 +64,7 @@ describe("etcd-bootstrap test", function()
 		local function shell(script)
 			return assert(proc.run { "sh", "-c", 'cd "$0" && ' .. script, here.dir, BINARY, timeout = 120 })
 		end
-		here:write("util/check.lua", "error 'the program takes nothing from here'")
+		here:write("script/check.lua", "error 'the program takes nothing from here'")
 		here:write("p.lua", "return { discover = aws.asg() }")
 		here:write("p_spec.lua", [[it("isn't slow", function() assert(testing.load "p.lua" and steady) end)]])
 		here:write("spec/q_spec.lua", "it('fails', function() assert.is_nil(testing) end)")

@@ -1,7 +1,7 @@
 -- A zone that several machines write at the same time: what is read half before and half after another's change.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
-local check = require "util.check"
+local check = require "script.check"
 local fresh = require "spec.support.fresh"
 local task = require "core.task"
 

@@ -1,6 +1,6 @@
 -- What the maker of a cloud's provider is given, and who has the labels that it asks for.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local options = require "cloud.rest.options"
 
 describe("cloud.rest.options", function()

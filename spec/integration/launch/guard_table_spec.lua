@@ -4,7 +4,7 @@
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local job_node = require "spec.integration.launch.job_node"
-local quote = require "util.template.quote"
+local quote = require "script.template.quote"
 local world = require "spec.integration.world"
 
 -- A result has one cell for each event:

@@ -3,7 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local fs = require "core.fs"
-local quote = require "util.template.quote"
+local quote = require "script.template.quote"
 local readers = require "spec.support.readers"
 local systemd = require "spec.integration.systemd"
 local world = require "spec.integration.world"

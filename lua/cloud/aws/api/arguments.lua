@@ -1,7 +1,7 @@
 -- arguments.lua - checks the arguments of a request to AWS before anything is sent, and names the key that is wrong.
 -- The signature is sent to whatever host the URL names, so nothing that becomes a part of the URL is taken unchecked.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local protocols = require "cloud.aws.api.protocols"
 local query = require "cloud.aws.api.query"
 local regions = require "cloud.aws.api.regions"

@@ -1,6 +1,6 @@
 -- regions.lua - the names of AWS's regions, as somebody gives them.  Pure.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 
 local regions = {}
 
@@ -12,7 +12,7 @@ function regions.check(name, where)
 		:format(where, check.shown(name)), "usage"
 end
 
--- For tables of options: what was expected instead, or nil, as util/check.lua has it.
+-- For tables of options: what was expected instead, or nil, as script/check.lua has it.
 function regions.one(value)
 	if type(value) ~= "string" or not regions.check(value, "") then return 'a region name such as "eu-west-1"' end
 end

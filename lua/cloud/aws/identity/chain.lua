@@ -3,7 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local container = require "cloud.aws.identity.container"
 local instance = require "cloud.aws.identity.instance"
-local check = require "util.check"
+local check = require "script.check"
 local keys = require "cloud.aws.identity.keys"
 local later = require "util.lazy"
 local process = later "cloud.aws.identity.process"

@@ -7,7 +7,7 @@
 -- so is a line that says who we are, and is indented so that it belongs to another key; and behind a blank, # and ;
 -- begin a comment, except in credential_process, whose words may hold them.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local fs = require "core.fs"
 local getenv = require "util.getenv"
 local log = require "core.log"

@@ -1,7 +1,7 @@
 -- settings.lua - settings that the environment or the profile can have.  The environment counts first; an empty
 -- variable counts as not set.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local getenv = require "util.getenv"
 local net = require "core.net"
 local profiles = require "cloud.aws.identity.profiles"

@@ -8,7 +8,7 @@
 --	etcd VERSION       the etcd package is replaced with another minor version
 --
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local policy = require "tools.chaos.scenarios.mistakes.policy"
 local schema = require "config.schema"
 local sequence = require "tools.chaos.scenarios.mistakes.sequence"

@@ -1,7 +1,7 @@
 -- Validations that scripts register while a policy loads, and that only the `check` command runs. They read files,
 -- which could block or fail the start of a node with intact data.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 
 local deferred_checks = {}
 

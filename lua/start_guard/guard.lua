@@ -2,9 +2,9 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local lazy = require "util.lazy"
-local quote = require "util.template.quote"
+local quote = require "script.template.quote"
 local tables = require "util.tables"
-local shell_program = lazy "util.template.shell_program"
+local shell_program = lazy "start_guard.shell_program"
 
 ---@class StartGuard
 ---@field service string  the lines for a unit's [Service] section
@@ -209,7 +209,7 @@ function guard.render(config, render)
 	local function program(form, functions)
 		-- Users' scripts may read what guard.script exports.
 		values.path = (form == "script" or restores_alone) and "" or "/no-data"
-		return shell_program.extract(require "util.template.start_guard", functions, conditions(config, form), values)
+		return shell_program.extract(require "start_guard.start_guard", functions, conditions(config, form), values)
 	end
 	return render(with_wal_variable(config), {
 		service = service(program, job, record), upstart = upstart(program, job), script = script(program),

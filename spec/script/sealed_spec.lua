@@ -1,6 +1,6 @@
 -- A twin of a table can be used like the table, and nothing that is done to it reaches the table.
 -- SPDX-License-Identifier: MIT
-local sealed = require "util.sealed"
+local sealed = require "script.sealed"
 
 describe("a sealed table", function()
 	local own, twin

@@ -1,7 +1,7 @@
 -- The functions of a policy file: nothing that they do or return gets out of the call that makes them.
 -- SPDX-License-Identifier: MIT
-local guarded = require "util.guarded"
-local sealed = require "util.sealed"
+local guarded = require "script.guarded"
+local sealed = require "script.sealed"
 
 describe("guarded", function()
 	it("copies tables deeply, one that has itself in it too, without their metatables", function()

@@ -1,6 +1,6 @@
 -- source.lua - where in the user's Lua files something is written, for messages that name file and line.
 -- SPDX-License-Identifier: MIT
-local holes = require "util.holes"
+local holes = require "script.holes"
 
 local source = {
 	texts = {}, -- the Lua files that were loaded, by path
@@ -92,7 +92,7 @@ end
 ---@param text string
 ---@param path string
 ---@param env table
----@param options {record_holes: boolean}?  see util.holes
+---@param options {record_holes: boolean}?  see script.holes
 ---@return function?, string?
 function source.compile(text, path, env, options)
 	local chunk, message = load(text, "@" .. path, "t", env)

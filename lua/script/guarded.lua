@@ -1,9 +1,9 @@
 -- guarded.lua - calls the functions of a policy file.  An error, an endless loop or a change to an argument does not
 -- get out of the call: the caller gets nil, message, code.
 -- SPDX-License-Identifier: MIT
-local holes = require "util.holes"
-local sealed = require "util.sealed"
-local source = require "util.source"
+local holes = require "script.holes"
+local sealed = require "script.sealed"
+local source = require "script.source"
 local tables = require "util.tables"
 local task = require "core.task"
 

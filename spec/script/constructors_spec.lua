@@ -1,6 +1,6 @@
 -- The rewritten chunk must do what the original does.
 -- SPDX-License-Identifier: MIT
-local constructors = require "util.constructors"
+local constructors = require "script.constructors"
 local fs = require "core.fs"
 
 describe("constructors.rewrite", function()

@@ -1,5 +1,5 @@
 -- SPDX-License-Identifier: MIT
-local shell_program = require "util.template.shell_program"
+local shell_program = require "start_guard.shell_program"
 
 describe("a shell program", function()
 	local function extract(line)

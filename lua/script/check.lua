@@ -11,12 +11,12 @@
 --	local o = check.read("cloud", given, { zone = { check.text, needed = true }, port = { check.port, default = 443 } })
 -- SPDX-License-Identifier: MIT
 local duration = require "util.duration"
-local holes = require "util.holes"
+local holes = require "script.holes"
 local log = require "core.log"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
 local net = require "core.net"
-local source = require "util.source"
+local source = require "script.source"
 local tables = require "util.tables"
 
 local check = {}
@@ -288,6 +288,17 @@ function check.fields(t, fields, open, owner)
 		end
 	end
 	return made, faults[1] and faults or nil
+end
+
+---Returns the known fields of a stored object, or nil if one is invalid. check.fields alone would reject near misses.
+---@param document any
+---@param fields table<any, function|table>
+---@return table?
+function check.stored(document, fields)
+	local given = {}
+	for key in pairs(type(document) == "table" and fields or {}) do given[key] = document[key] end
+	local valid, faults = check.fields(given, fields)
+	return not faults and valid or nil
 end
 
 -- A fault in words: "port: expected a whole number from 1 to 65535, got 0".

@@ -1,11 +1,11 @@
 -- Text templates: {{NAME}} inserts a variable, and {{NAME|sh}} inserts it quoted.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
 local etcd = require "core.etcd"
 local lazy = require "util.lazy"
 local tables = require "util.tables"
 local nearest = lazy "util.nearest"
-local quote = lazy "util.template.quote"
+local quote = lazy "script.template.quote"
 
 ---@class Placeholder
 ---@field name string

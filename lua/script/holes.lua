@@ -2,7 +2,7 @@
 -- silently become a shorter list. The user's files are compiled so that each constructor records its nil entries; a
 -- record counts for as long as the entry stays nil.
 -- SPDX-License-Identifier: MIT
-local constructors = require "util.constructors"
+local constructors = require "script.constructors"
 
 local holes = {}
 

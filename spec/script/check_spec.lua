@@ -1,7 +1,7 @@
 -- The one way in which tables of people's are read: fields, defaults, and what is told of what is wrong.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
-local check = require "util.check"
+local check = require "script.check"
 local policy = require "config.load"
 local scratch = require "spec.support.scratch"
 

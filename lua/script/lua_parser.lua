@@ -14,7 +14,7 @@
 --	return     expressions
 --	for        expressions               variables, operator ("=" or "in")
 -- SPDX-License-Identifier: MIT
-local lua_lexer = require "util.lua_lexer"
+local lua_lexer = require "script.lua_lexer"
 local tables = require "util.tables"
 
 local lua_parser = {}

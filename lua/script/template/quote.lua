@@ -2,7 +2,8 @@
 -- Each function takes the value and returns the word; a value that the reader cannot be given is refused:
 -- nil, message, "usage".  Policies call them as template.quote.sh and so on.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local check = require "script.check"
+local shell = require "util.shell"
 
 local quote = {}
 
@@ -15,12 +16,12 @@ local function refuse(what, reader)
 	return nil, ("%s, which %s cannot read"):format(what, reader), "usage"
 end
 
--- For POSIX shells, in single quotes, where nothing but the quote itself has a meaning.
+-- For POSIX shells, in single quotes.
 ---@param value string
 ---@return string|nil word, string?, Code?
 function quote.sh(value)
 	if value:find "\0" then return refuse("the value has a NUL byte", "a shell") end
-	return "'" .. value:gsub("'", "'\\''") .. "'"
+	return shell.quoted(value)
 end
 
 -- For a line of the file that `docker run --env-file` and podman read: the value as it is, because they would take

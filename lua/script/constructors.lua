@@ -5,7 +5,7 @@
 -- A table cannot tell that its last entry was nil, or that a key was written twice; only the source can. The rewritten
 -- chunk does what the original does, and keeps its line numbers.
 -- SPDX-License-Identifier: MIT
-local lua_lexer = require "util.lua_lexer"
+local lua_lexer = require "script.lua_lexer"
 local tables = require "util.tables"
 
 local constructors = {}

@@ -1,7 +1,7 @@
 -- The parser behind `check`, against Lua's own compiler.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
-local lua_parser = require "util.lua_parser"
+local lua_parser = require "script.lua_parser"
 
 local agrees_with_compiler = dofile "tools/fuzz/lua_parser.lua"
 
