@@ -17,7 +17,7 @@ end
 local LAYERS = {
 	util = 1, script = 2, etcd = 3, start_guard = 3, facts = 4, cloud = 4, sdk = 5, config = 6, history = 7, launch = 7,
 	tls = 7, report = 8, standing = 8, reconcile = 9, operations = 10, backup = 10, recording = 10, restore = 11,
-	supervisor = 12, testing = 12, cli = 13,
+	supervisor = 12, testing = 12, diagnose = 13, lint = 13, cli = 14,
 }
 local EDITABLE = set_of "policies providers registrars stores templates"
 local ANNOTATIONS = set_of "lua/globals.lua lua/types.lua"

@@ -43,7 +43,7 @@ local values = require "cli.values"
 ---@field command? string  this entry is for one command, and replaces another of the same name there
 ---@field anywhere? boolean  accepted by every command, so that scripts can pass the same options to all
 
-local definitions = { DEFAULT_POLICY = "/etc/etcd-bootstrap.lua" }
+local definitions = {}
 
 local function list(...)
 	local words = { ... }

@@ -1,5 +1,6 @@
 -- help.lua - formats cli/definitions.lua as help text.
 -- SPDX-License-Identifier: MIT
+local default_policy = require "config.default_policy"
 local definitions = require "cli.definitions"
 
 local help = {}
@@ -9,7 +10,7 @@ local WIDTH = 80
 help.SYNOPSIS = "COMMAND [POLICY] [OPTIONS] [-- ARG...]"
 help.POLICY = ("POLICY, the Lua configuration file, defaults to `$ETCD_BOOTSTRAP_POLICY`, then `%s`. "
 	.. "Arguments after `--` are passed to that file as `args[1]`, `args[2]` and so on.")
-	:format(definitions.DEFAULT_POLICY)
+	:format(default_policy.PATH)
 
 -- Wraps the text after the prefix, with a hanging indent.
 local function wrap(text, prefix)

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local arguments = require "cli.arguments"
 local cleanup = require "util.cleanup"
+local default_policy = require "config.default_policy"
 local definitions = require "cli.definitions"
 local exit = require "reconcile.exit"
 local lazy = require "util.lazy"
@@ -82,8 +83,8 @@ local function dispatch(argv)
 	end
 	log.setup { level = options.log_level, format = options.log_format }
 	if command.policy and not options.policy and not options.replay then
-		options.policy, why = policy_file.default()
-		if command.name == "supervise" then options.policy = options.policy or definitions.DEFAULT_POLICY end
+		options.policy, why = default_policy.find()
+		if command.name == "supervise" then options.policy = options.policy or default_policy.PATH end
 		if not options.policy and command.policy ~= "path" then return exit.usage(why) end
 	end
 	local instrumented = options.record or options.replay or options.trace or options.log_level == "debug"

@@ -1,8 +1,6 @@
 -- policy_file.lua - finds and loads the policy that a command runs with.
 -- SPDX-License-Identifier: MIT
 local datadir = require "etcd.storage.datadir"
-local definitions = require "cli.definitions"
-local fs = require "core.fs"
 local guarded = require "script.guarded"
 local lazy = require "util.lazy"
 local guard = lazy "standing.guard"
@@ -13,17 +11,6 @@ local policies = require "config.load"
 local sandbox = require "config.sandbox"
 
 local policy_file = {}
-
----Returns the path to use when POLICY is omitted. A path from the environment is returned even if it does not exist:
----falling back to another policy could act on another cluster.
----@return string?, string?
-function policy_file.default()
-	local path = os.getenv "ETCD_BOOTSTRAP_POLICY"
-	if path and path ~= "" then return path end
-	if select(3, fs.stat(definitions.DEFAULT_POLICY)) ~= "missing" then return definitions.DEFAULT_POLICY end
-	return nil, ("no policy file (the Lua configuration) at %s; pass its path as an argument or in "
-		.. "ETCD_BOOTSTRAP_POLICY, or generate one with `etcd-bootstrap init PROVIDER`"):format(definitions.DEFAULT_POLICY)
-end
 
 -- Loads the overrides that would otherwise be read only when they are needed, perhaps during an outage.
 -- Returns the first error.

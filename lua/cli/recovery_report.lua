@@ -1,22 +1,11 @@
 -- What `recover` prints before it acts: the survivors, and what may be lost. Pure.
 -- SPDX-License-Identifier: MIT
+local advice = require "restore.advice"
 local client_warning = require "restore.client_warning"
 local plan = require "sdk.plan"
 local terminal = require "util.terminal"
 
 local report = {}
-
----Returns the remark on a WAL position if the database has later entries, and otherwise "".
----@param last integer  the WAL's last index
----@param data DataDir
----@return string
-function report.beyond_wal(last, data)
-	if (data.applied or 0) <= last then return "" end
-	local text = ("; the database reaches index %d, so it is newer than any log with a lower index"):format(data.applied)
-	if data.applied_term then return ("%s, or a term below %d"):format(text, data.applied_term) end
-	if not data.incomplete then return text end
-	return text .. ". If another log is longer but has a lower commit index, see the runbook damaged-data.md"
-end
 
 local function row(name, progress, state)
 	return { name, tostring(progress.revision or "-"), tostring(progress.committed or "-"), state }
@@ -36,7 +25,7 @@ local function nodes(f)
 	local own = f.recovery.progress
 	table.insert(rows, 1, row(f.me.name or "-", own,
 		("this node; its WAL ends at index %d, term %d"):format(own.last or 0, own.term or 0)
-			.. report.beyond_wal(own.last or 0, f.data_dir)))
+			.. advice.beyond_wal(own.last or 0, f.data_dir)))
 	table.insert(rows, 1, { "NODE", "REVISION", "COMMIT INDEX", "STATE" })
 	return table.concat(terminal.columns(rows), "\n"), terminal.escape(table.concat(unreachable, ", "))
 end

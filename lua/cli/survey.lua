@@ -11,11 +11,11 @@ local pending = require "launch.pending"
 local permissions = require "report.permissions"
 local registration = require "reconcile.registration"
 local runs = require "reconcile.runs"
-local supervisor = require "cli.diagnose.supervisor"
+local supervisor = require "diagnose.supervisor"
 local task = require "core.task"
 local lazy = require "util.lazy"
 local auto_restore = lazy "restore.auto.extension"
-local unit = lazy "cli.diagnose.unit"
+local unit = lazy "diagnose.unit"
 
 local REGISTRAR_TIMEOUT = 5 -- seconds
 

@@ -74,4 +74,16 @@ function advice.again(policy, record)
 	return command_line(policy, "restore", table.unpack(words))
 end
 
+---Returns the remark on a WAL position if the database has later entries, and otherwise "".
+---@param last integer  the WAL's last index
+---@param data DataDir
+---@return string
+function advice.beyond_wal(last, data)
+	if (data.applied or 0) <= last then return "" end
+	local text = ("; the database reaches index %d, so it is newer than any log with a lower index"):format(data.applied)
+	if data.applied_term then return ("%s, or a term below %d"):format(text, data.applied_term) end
+	if not data.incomplete then return text end
+	return text .. ". If another log is longer but has a lower commit index, see the runbook damaged-data.md"
+end
+
 return advice

@@ -91,14 +91,15 @@ describe("commands", function()
 		["reconcile.policy_trial"] = { error = function() return says.raises, says.untried end },
 		["report.restart_check"] = { obstacle = function() return says.cannot_restart end },
 		["operations.operation_lock"] = { in_progress = function() return says.under_way end, observe = function() end },
-		["cli.diagnose.supervisor"] = { read = function() end }, ["report.log"] = { causes = function() end },
+		["diagnose.supervisor"] = { read = function() end }, ["report.log"] = { causes = function() end },
 		["report.host"] = { inspect = function(by) return { unreadable = by.unreadable } end, detect = require "report.host".detect },
 		["report.permissions"] = { unreadable_credentials = function() return says.unreadable end },
-		["cli.diagnose.findings"] = { examine = function(_, turn)
+		["diagnose.findings"] = { examine = function(_, turn)
 			note("examine " .. turn.plan.action)
 			return {}
 		end },
-		["cli.diagnose.report"] = { json = function() return "{}\n" end, text = function() return "found\n" end },
+		["cli.policy_note"] = function() end,
+		["diagnose.report"] = { json = function() return "{}\n" end, text = function() return "found\n" end },
 	}
 	for _, name in ipairs { "reconcile.runs", "reconcile.boot", "cli.survey", "operations.takeover" } do fakes[name] = fresh(name, fakes) end
 	local runs = fakes["reconcile.runs"]

@@ -116,7 +116,7 @@ describe("the binary", function()
 			for name in pairs(package.loaded) do print(name .. ";") end
 		]]
 		assert.matches("sdk.aws;", r.stdout, 1, true)
-		for _, module in ipairs { "cloud.aws.instances", "cloud.aws.metadata", "reconcile.registration", "sdk.dns", "cli.diagnose.findings", "cli.diagnose.report" } do
+		for _, module in ipairs { "cloud.aws.instances", "cloud.aws.metadata", "reconcile.registration", "sdk.dns", "diagnose.findings", "diagnose.report" } do
 			assert.is_nil(r.stdout:find(module .. ";", 1, true), module)
 		end
 	end)

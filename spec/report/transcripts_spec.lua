@@ -34,7 +34,7 @@ end
 
 describe("diagnose", function()
 	it("still lists the problems if choosing a recovery raises an error", function()
-		local broken = stub(require "cli.diagnose.recommendation", "add", function() error "it broke" end)
+		local broken = stub(require "diagnose.recommendation", "add", function() error "it broke" end)
 		finally(function() broken:revert() end)
 		local text, problems = diagnosis.run { answers = { a = "no-quorum", b = "refused", c = "refused" } }
 		assert.equal("critical no-quorum, warning internal-error", summary(problems))

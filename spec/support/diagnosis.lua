@@ -11,14 +11,14 @@
 --   files       the contents of further files, by their path in the data directory
 -- SPDX-License-Identifier: MIT
 local bolt = require "spec.support.bolt"
-local checks = require "cli.diagnose.checks"
+local checks = require "diagnose.checks"
+local default_policy = require "config.default_policy"
 local etcdutl = require "restore.etcdutl"
 local fresh = require "spec.support.fresh"
 local fs = require "core.fs"
 local http = require "core.http"
 local json = require "core.json"
 local policies = require "config.load"
-local policy_file = require "cli.policy_file"
 local rebuild = require "restore.recovery.rebuild"
 local runs = require "reconcile.runs"
 local scratch = require "spec.support.scratch"
@@ -152,7 +152,7 @@ function diagnosis.run(situation)
 	local _ <close> = replace(http, "request", responder(f, situation.http))
 	local _ <close> = replace(checks, "measure", function() return measurements(f, situation.measured or {}) end)
 	local _ <close> = replace(takeover, "offered", function() return (f.supervisor or {}).running end)
-	local _ <close> = replace(policy_file, "default", function() return situation.default_policy or policy.path end)
+	local _ <close> = replace(default_policy, "find", function() return situation.default_policy or policy.path end)
 	local _ <close> = replace(rebuild, "tools", function() return "etcd" end)
 	local _ <close> = replace(etcdutl, "find", function() return "etcdutl" end)
 	local _ <close> = replace(io, "stdout", { write = function(_, more) text = text .. more end })

@@ -1,5 +1,6 @@
 -- pages.lua - renders the command table as Markdown and as an mdoc man page.
 -- SPDX-License-Identifier: MIT
+local default_policy = require "config.default_policy"
 local definitions = require "cli.definitions"
 local help = require "cli.help"
 local proc = require "core.proc"
@@ -18,7 +19,7 @@ local ENVIRONMENT = {
 }
 
 local FILES = {
-	{ definitions.DEFAULT_POLICY, "default policy" },
+	{ default_policy.PATH, "default policy" },
 	{ "/etc/etcd-bootstrap/", "Lua modules that override the built-in scripts" },
 	{ "/var/lib/etcd.state/", "default state directory, which holds the `pause` file" },
 }

@@ -1,8 +1,9 @@
 -- diagnose.lua - the `diagnose` command: explains what is wrong and how to recover.
 -- SPDX-License-Identifier: MIT
-local diagnosis = require "cli.diagnose.report"
-local findings = require "cli.diagnose.findings"
+local diagnosis = require "diagnose.report"
+local findings = require "diagnose.findings"
 local observers = require "reconcile.observers"
+local policy_note = require "cli.policy_note"
 local reconcile = require "reconcile.reconcile"
 local survey = require "cli.survey"
 local terminal = require "util.terminal"
@@ -17,6 +18,7 @@ return function(policy, options, policy_error)
 	if not policy_error then turn, why = reconcile.judge(run, f) end
 	turn = turn or { facts = f, plan = { action = "fail", reason = why }, action = "fail" }
 	local found = findings.examine(run, turn, registered)
+	found.policy_note = policy_note(run.policy, found)
 	if options.replayed then found = options.replayed.findings(found) end
 	observers.notify(options.observers, "diagnosed", found)
 	io.stdout:write(options.json and diagnosis.json(found) or terminal.escape_lines(diagnosis.text(found)))

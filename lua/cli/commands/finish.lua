@@ -27,7 +27,7 @@ local policy_trial = lazy "reconcile.policy_trial"
 local registration = lazy "reconcile.registration"
 local restart_check = lazy "report.restart_check"
 local operation_lock = lazy "operations.operation_lock"
-local supervisor = lazy "cli.diagnose.supervisor"
+local supervisor = lazy "diagnose.supervisor"
 local takeover = lazy "operations.takeover"
 
 local STORE_TIMEOUT, GATEWAY_TIMEOUT = 10, 30 -- seconds

@@ -3,6 +3,7 @@
 -- As a unit's ExecReload=, it sends SIGHUP, which also reaches an older release and needs no room on a disk. Anywhere
 -- else it makes its request in the state directory.
 -- SPDX-License-Identifier: MIT
+local default_policy = require "config.default_policy"
 local log = require "core.log"
 local proc = require "core.proc"
 local task = require "core.task"
@@ -90,7 +91,7 @@ end
 return function(_, options)
 	local pid, timeout = (os.getenv "MAINPID" or ""):match "^[1-9]%d*$", options.timeout or TIMEOUT
 	if pid then return reload_unit(pid, timeout) end
-	if not options.policy then return exit.usage(tostring(select(2, policy_file.default()))) end
+	if not options.policy then return exit.usage(tostring(select(2, default_policy.find()))) end
 	local dir, policy_error = find_supervisor(options)
 	return dir and request_reload(dir, timeout) or exit.usage(tostring(policy_error))
 end

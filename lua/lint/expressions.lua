@@ -3,7 +3,7 @@
 -- second result says how.
 -- SPDX-License-Identifier: MIT
 local check = require "script.check"
-local inference = require "cli.check.inference"
+local inference = require "lint.inference"
 local nearest = require "util.nearest"
 local tables = require "util.tables"
 

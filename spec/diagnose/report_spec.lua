@@ -1,7 +1,7 @@
 -- What diagnose found, as a person reads it and as a program does.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
-local diagnosis = require "cli.diagnose.report"
+local diagnosis = require "diagnose.report"
 local json = require "core.json"
 local overview = require "report.status"
 
@@ -30,7 +30,7 @@ local LOST <const> = {
 		machines = { { name = "a", commands = { "restore it" } } } },
 }
 
-describe("cli.diagnose.report", function()
+describe("diagnose.report", function()
 	it("says who this machine is, what is on its disk, and what run would do", function()
 		assert.equal([[
 node     a, peer http://127.0.7.1:2380, client http://127.0.7.1:2379, etcd 3.4.23, running

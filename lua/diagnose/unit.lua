@@ -1,7 +1,7 @@
 -- Asks systemd about the unit of this node's etcd, and why it has failed. Without a supervisor, nothing else sees etcd
 -- exit.
 -- SPDX-License-Identifier: MIT
-local definitions = require "cli.definitions"
+local default_policy = require "config.default_policy"
 local exit_reasons = require "supervisor.exit_reasons"
 local fs = require "core.fs"
 local plan = require "report.plan"
@@ -51,7 +51,7 @@ local function belongs_to(policy, properties) -- external text: systemctl
 	if not (properties:find "bootstrap run " or properties:find "bootstrap supervise ") then return false end
 	local path = policy.path and fs.realpath(policy.path)
 	if path and (names(path) or names(policy.path)) then return true end
-	return (not path or path == definitions.DEFAULT_POLICY) and not properties:find "%.lua%s"
+	return (not path or path == default_policy.PATH) and not properties:find "%.lua%s"
 end
 
 local function is_supervisor(properties) -- external text: systemctl
@@ -68,7 +68,7 @@ local function find(policy, supervised)
 		local one = {}
 		for key, value in block:gmatch "(%w+)=([^\n]*)" do one[key] = value end
 		local started = number(one.InactiveExitTimestampMonotonic)
-		local masked = one.Id == PACKAGED and one.LoadState == "masked" and policy.path == definitions.DEFAULT_POLICY
+		local masked = one.Id == PACKAGED and one.LoadState == "masked" and policy.path == default_policy.PATH
 		local fits = started > 0 or supervised == (masked or is_supervisor(one))
 		if one.Id and started > latest and fits and (masked or belongs_to(policy, block)) then
 			found, latest = one, started

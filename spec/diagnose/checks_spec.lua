@@ -4,9 +4,9 @@ local diagnosis = require "spec.support.diagnosis"
 local fresh = require "spec.support.fresh"
 local fs = require "core.fs"
 local json = require "core.json"
-local sandbox = require "cli.diagnose.sandbox"
+local sandbox = require "diagnose.sandbox"
 local scratch = require "spec.support.scratch"
-local steps = require "cli.diagnose.steps"
+local steps = require "diagnose.steps"
 local tables = require "util.tables"
 local task = require "core.task"
 
@@ -206,9 +206,9 @@ describe("the test of a peer", function()
 			if sent[2] and sent[#sent] - sent[#sent - 1] < 0.02 then return nil, "a rate limit has dropped it", "timeout" end
 			return 0.001
 		end
-		local peers = fresh("cli.diagnose.checks.peers", {
+		local peers = fresh("diagnose.checks.peers", {
 			["core.net"] = setmetatable({ handshake = handshake }, { __index = require "core.net" }),
-			["cli.diagnose.connection"] = { try = function() return { seconds = 0 } end },
+			["diagnose.connection"] = { try = function() return { seconds = 0 } end },
 		})
 		local samples = peers.measure { run = { policy = { etcd = { tls = {} } } }, timeout = 20, left = function() return 20 end,
 			facts = { me = { peer_urls = {} }, data_dir = {}, clusters = {}, probes = { b = { peer_url = "http://127.0.0.2:2380" } } } }[1].samples
@@ -232,7 +232,7 @@ describe("the test of the program", function()
 		end
 		assert(fs.write(root:path "etcd", ("#!/bin/sh\n: >%s\necho etcd Version: 3.5.0\n"):format(root:path "ran"), { mode = "0755" }))
 		local launch = given.record and { argv = words(given.record), env = {}, programs = {}, ca = {} }
-		local program = fresh("cli.diagnose.checks.program",
+		local program = fresh("diagnose.checks.program",
 			{ ["core.privilege"] = { writer = function() return given.writer end, open = io.open } })
 		local found = program.measure { facts = { me = { running = {} }, data_dir = {} }, left = function() return 20 end,
 			unit = function() return given.unit and { argv = words(given.unit), properties = given.properties or {} } end,

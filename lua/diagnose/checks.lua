@@ -7,7 +7,7 @@ local proc = require "core.proc"
 local clusters = require "facts.clusters"
 local task = require "util.task"
 local tls = require "report.tls"
-local unit = require "cli.diagnose.unit"
+local unit = require "diagnose.unit"
 
 ---@class Check  One line of the report.
 ---@field name string
@@ -54,14 +54,14 @@ local DEADLINE = 2.7 -- seconds; each module limits its own waits, so that it ca
 
 ---@type {name: string, measure: (fun(input: CheckInput): table), judge: fun(measured: table, view: CheckView)}[]
 local MODULES = {
-	require "cli.diagnose.checks.service",
-	require "cli.diagnose.checks.program",
-	require "cli.diagnose.checks.disk",
-	require "cli.diagnose.checks.ports",
-	require "cli.diagnose.checks.peers",
-	require "cli.diagnose.checks.inbound",
-	require "cli.diagnose.checks.cpu",
-	(require "cli.diagnose.checks.member"),
+	require "diagnose.checks.service",
+	require "diagnose.checks.program",
+	require "diagnose.checks.disk",
+	require "diagnose.checks.ports",
+	require "diagnose.checks.peers",
+	require "diagnose.checks.inbound",
+	require "diagnose.checks.cpu",
+	(require "diagnose.checks.member"),
 }
 
 ---(waits) Measures side by side. Returns the results by module, and a message in place of one that has none.

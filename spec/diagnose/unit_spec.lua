@@ -14,7 +14,7 @@ end
 
 local function asking(units, journal)
 	local outputs = { systemctl = units, journalctl = journal, id = "987\n" }
-	return fresh("cli.diagnose.unit", {
+	return fresh("diagnose.unit", {
 		["core.fs"] = { stat = function() return {} end, realpath = function(path) return path end },
 		["core.proc"] = { run = function(argv) return outputs[argv[1]] and { status = 0, stdout = outputs[argv[1]] } end },
 	})

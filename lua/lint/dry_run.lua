@@ -6,7 +6,7 @@
 local guarded = require "script.guarded"
 local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
-local lint = require "cli.check.lint"
+local lint = require "lint.lint"
 local paths = require "util.paths"
 local proposal = require "config.proposal"
 local samples = require "testing.samples"

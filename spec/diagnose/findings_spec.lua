@@ -22,9 +22,9 @@ describe("diagnose", function()
 			rank = function() return survivors end,
 			backup = function() return backup end, history = function() return { clusters = {} } end,
 			is_corrupt = function() return false end, may_have_data = function() return true end,
-		}, ["restore.precheck"] = { recovery = function() return { kind = "recovery" } end } }
-		stubs["cli.diagnose.recommendation"] = fresh("cli.diagnose.recommendation", stubs)
-		local module = fresh("cli.diagnose.findings", stubs)
+		}, ["diagnose.precheck"] = { recovery = function() return { kind = "recovery" } end } }
+		stubs["diagnose.recommendation"] = fresh("diagnose.recommendation", stubs)
+		local module = fresh("diagnose.findings", stubs)
 		return module.examine(run, { facts = f, action = action, plan = { action = action or "wait", reason = "it waits" } }, {})
 	end
 

@@ -1,7 +1,7 @@
 -- Finds mistakes in the source of the user's scripts, including code that no dry run reaches.
 -- SPDX-License-Identifier: MIT
-local expressions = require "cli.check.expressions"
-local inference = require "cli.check.inference"
+local expressions = require "lint.expressions"
+local inference = require "lint.inference"
 local lua_parser = require "script.lua_parser"
 local schema = require "config.schema"
 local source = require "script.source"

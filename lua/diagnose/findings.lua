@@ -3,27 +3,23 @@
 -- SPDX-License-Identifier: MIT
 local attribution = require "report.attribution"
 local installer = require "etcd.storage.installer"
-local checks = require "cli.diagnose.checks"
+local checks = require "diagnose.checks"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
-local definitions = require "cli.definitions"
 local facts = require "facts.clusters"
 local finish = require "reconcile.finish"
 local marker = require "standing.marker"
 local missing_instances = require "report.missing_instances"
 local node = require "report.detectors.node"
-local policy_file = require "cli.policy_file"
 local ports = require "report.detectors.ports"
 local problems = require "report.problems"
-local recommendation = require "cli.diagnose.recommendation"
+local recommendation = require "diagnose.recommendation"
 local sample_output = require "launch.sample_output"
-local shell = require "util.shell"
 local standing = require "standing.standing"
-local steps = require "cli.diagnose.steps"
+local steps = require "diagnose.steps"
 local supervised = require "reconcile.supervised"
 local survivors = require "restore.recovery.survivors"
-local tables = require "util.tables"
 local tls = require "report.tls"
 
 local diagnose = {}
@@ -69,16 +65,6 @@ local function own_detector(run)
 	end
 end
 
--- Plans and gate rules do not know the policy, so their commands would load the default one.
-local function policy_note(policy, d)
-	local arguments, path = command_line(policy, "COMMAND"), shell.word(policy.path)
-	if policy.path == policy_file.default() and arguments == "etcd-bootstrap COMMAND " .. path then return nil end
-	local text = table.concat({ d.first_step or "", (d.step or {}).refusal or "", table.unpack(d.advice) }, "\n")
-	if tables.any(attribution.commands_without(text, path), definitions.command) then
-		return ("(if a command names no policy, add it: %s)"):format(arguments)
-	end
-end
-
 -- (waits) Everything that is told: what run would do now, what is registered, and what else can be found out.
 ---@param run Run
 ---@param turn Turn
@@ -115,7 +101,6 @@ function diagnose.examine(run, turn, registered)
 	local causes
 	d.checks, causes = checks.judge(run.replay and {} or checks.measure(run, f), d)
 	d.advice, d.steps, d.nothing = steps.of(d, causes)
-	d.policy_note = policy_note(run.policy, d)
 	return d
 end
 

@@ -5,7 +5,7 @@ local catalog = require "history.catalog"
 local diagnosis = require "spec.support.diagnosis"
 local etcd = require "core.etcd"
 local json = require "core.json"
-local precheck = require "restore.precheck"
+local precheck = require "diagnose.precheck"
 local scratch = require "spec.support.scratch"
 local testing = require "testing.facts"
 

@@ -1,12 +1,12 @@
 -- report.lua - what diagnose.lua found, as a text for a person and as one object.  Pure.
 -- SPDX-License-Identifier: MIT
+local advice = require "restore.advice"
 local etcd = require "core.etcd"
 local json = require "core.json"
 local installer = require "etcd.storage.installer"
 local overview = require "report.status"
-local recovery_report = require "cli.recovery_report"
 local report = require "report.plan"
-local steps = require "cli.diagnose.steps"
+local steps = require "diagnose.steps"
 local tables = require "util.tables"
 local terminal = require "util.terminal"
 
@@ -44,7 +44,7 @@ end
 
 local function told_log(log, data)
 	return ("last index %d, term %d, commit index %s"):format(log.index, log.term,
-		log.committed or "0") .. recovery_report.beyond_wal(log.index, data)
+		log.committed or "0") .. advice.beyond_wal(log.index, data)
 end
 
 local function told_claim(claim)

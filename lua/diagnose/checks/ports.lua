@@ -3,7 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
 local certificates = require "etcd.certificates"
-local connection = require "cli.diagnose.connection"
+local connection = require "diagnose.connection"
 local duration = require "util.duration"
 local fork = require "util.fork"
 local identity = require "facts.identity"
