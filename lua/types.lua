@@ -155,6 +155,7 @@
 ---@field state "empty"|"member"|"damaged"|"unknown"|"hidden"
 ---@field why string           for damaged and unknown
 ---@field advice string?       unknown: what to do, if a volume or a record of the last start is missing
+---@field steps string[]?      the same as a list
 ---@field path string?
 ---@field cluster_id Id?
 ---@field member_id Id?
@@ -263,7 +264,7 @@
 ---@field marker_unknown string?  why it could not be read: it is not known then whether there is one
 ---@field marker_named boolean?  that message already says that it is about the bootstrap marker
 ---@field backups BackupFacts?  only without data and without a cluster to join; nil: the policy has no store
----@field previous_cluster {evidence: string, advice: string}?  why a cluster may have existed before, and what to do
+---@field previous_cluster {evidence: string, advice: string, steps: string[]}?  why a cluster may have existed before, and what to do
 ---@field restore RestoreFacts?  with backup.restore = "auto", if the store has a backup and no cluster has quorum
 ---@field restore_command string?  set with previous_cluster: the command that restores a backup
 ---@field unproven Unproven?  only without data
@@ -361,7 +362,7 @@
 ---@field members Founder[]?   claim, new
 ---@field exec string[]?       standby: what run becomes once the outputs are written; without it run ends with 0
 ---@field exit integer?        fail: 5 for two clusters, default 4; wait: the status at the deadline, default 3
----@field advice string?       wait, fail, start: what a person can do about it; diagnose tells it
+---@field advice string?       wait, fail, start: what an operator can do; sdk.plan.steps returns it as a list
 ---@field fault string?        fail: the reason without its advice; not read from a script
 ---@field cause string?        wait, fail: the cause code of the problem behind it
 ---@field warn boolean?        it is logged as a warning
@@ -968,7 +969,7 @@ function gate.rules() end
 function gate.seconds() end
 --- Returns the evidence that makes the rule previous-cluster refuse a bootstrap, or nil if there is none.
 ---@param facts Facts
----@return {evidence: string, advice: string}?
+---@return {evidence: string, advice: string, steps: string[]}?
 function gate.previous_cluster(facts) end
 --- Returns the cluster that replaced the one of this node's data, whether it has had quorum, and whether the local etcd
 --- may still be electing a leader.
@@ -1003,7 +1004,7 @@ function gate.restore_blocked(facts) end
 
 ---Returns why the rule foreign-cluster would refuse to add this node, or nil.
 ---@param facts Facts
----@return string? message, string? fault, string? advice  the whole, and its two parts
+---@return string? message, string? fault, string? advice, string[]? steps  the whole, its two parts, and the advice as a list
 function gate.foreign_cluster(facts) end
 
 ---@class core.net

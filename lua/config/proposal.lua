@@ -4,6 +4,7 @@
 local check = require "script.check"
 local etcd = require "core.etcd"
 local gate = require "core.gate"
+local step_list = require "util.step_list"
 
 local proposal = {}
 
@@ -93,6 +94,7 @@ function proposal.read(value)
 	local key, why = misfit(plan)
 	if key then return nil, ("invalid plan: %s: %s"):format(key, why), "usage", key end
 	plan.cause = text(value.cause) -- not in FIELDS: a script's own `pause` or `case` must not count as misspelt
+	step_list.inherit(plan, value)
 	return plan
 end
 

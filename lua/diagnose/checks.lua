@@ -5,6 +5,7 @@
 -- SPDX-License-Identifier: MIT
 local proc = require "core.proc"
 local clusters = require "facts.clusters"
+local step_list = require "util.step_list"
 local task = require "util.task"
 local tls = require "report.tls"
 local unit = require "diagnose.unit"
@@ -26,7 +27,8 @@ local unit = require "diagnose.unit"
 ---@field stage CauseStage
 ---@field inferred boolean?  other faults can give the same measurement, so it counts only if no other cause is found
 ---@field detail string
----@field advice string?
+---@field advice Advice?  `blame` turns it into a string, and sets `steps`
+---@field steps string[]?  as in a Problem
 ---@field replaces string[]?  the codes of problems whose advice would be wrong or repeat its own
 
 ---@class CheckInput
@@ -101,7 +103,9 @@ function checks.judge(measured, d)
 			return failure and not (f.host or {}).unreadable and not (failure.kind == "failed" and proc.uid() ~= 0)
 				and failure.why or nil
 		end,
-		blame = function(cause) table.insert(causes, cause) end }
+		blame = function(cause)
+			table.insert(causes, cause.advice and step_list.attach(cause, cause.advice) or cause)
+		end }
 	for _, module in ipairs(MODULES) do
 		local result = measured[module.name] or "the recording has no measurement"
 		local judged, message = true, nil

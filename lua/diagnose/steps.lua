@@ -5,6 +5,7 @@ local attribution = require "report.attribution"
 local clusters = require "facts.clusters"
 local health = require "report.health"
 local problems = require "report.problems"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local steps = {}
@@ -93,14 +94,19 @@ local function conclude(f, d)
 		or "nothing: no problem is visible from this node"
 end
 
+-- The recommendation gives its advice as a text.
+local function parse(text)
+	local parts = attribution.steps(text)
+	if parts[2] then parts[1] = parts[1] .. ". " .. table.remove(parts, 2) end
+	return parts
+end
+
 -- The first step stays with the description of its problem.
 local function split(entry)
-	local parts = attribution.steps(entry.advice or entry.detail)
-	if entry.advice then
-		parts[1] = problems.line { detail = entry.detail, advice = parts[1] }
-	elseif parts[2] then
-		parts[1] = parts[1] .. ". " .. table.remove(parts, 2)
-	end
+	if entry.code == "peer-stopped" then return parse(entry.detail) end
+	if not entry.advice then return attribution.cut(entry.detail, entry.steps) end
+	local parts = step_list.from(entry)
+	parts[1] = problems.line { detail = entry.detail, advice = parts[1] }
 	return parts
 end
 
@@ -121,7 +127,7 @@ function steps.of(d, causes)
 		first, nothing = conclude(f, d)
 	end
 	if first then table.insert(entries, 1, { detail = first }) end
-	local lines, list = { nothing }, d.first_step and split { detail = d.first_step } or {}
+	local lines, list = { nothing }, d.first_step and parse(d.first_step) or {}
 	for _, entry in ipairs(entries) do
 		table.insert(lines, problems.line(entry))
 		for _, step in ipairs(split(entry)) do table.insert(list, step) end

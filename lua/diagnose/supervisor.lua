@@ -3,6 +3,7 @@
 local http = require "core.http"
 local json = require "core.json"
 local net = require "core.net"
+local tables = require "util.tables"
 local takeover = require "operations.takeover"
 
 local supervisor = {}
@@ -19,6 +20,13 @@ local function pick(value, types)
 	return picked
 end
 
+-- Returns the `steps` of a job or a problem. An older supervisor has none.
+local function steps_of(entry)
+	local steps = pick(entry, { steps = "table" }).steps or {}
+	local malformed = tables.any(steps, function(step) return type(step) ~= "string" end)
+	return steps[1] and not malformed and steps or nil
+end
+
 local function validate(object, running)
 	local S = "string"
 	local B = "boolean"
@@ -31,6 +39,7 @@ local function validate(object, running)
 	for _, entry in ipairs(status.jobs or {}) do
 		local job = pick(entry, { name = S, condition = S, detail = S, error = S, advice = S, critical = B, suspended = B,
 			part_of = S, queued = B, cause = S, waits_for = S })
+		job.steps = steps_of(entry)
 		jobs[#jobs + 1] = running and job.name and job.condition and (job.error or job.condition ~= "failed") and job or nil
 	end
 	local denied = json.list {} --[[@as table]]
@@ -60,6 +69,7 @@ local function validate_problems(list)
 	local problems = {}
 	for _, entry in ipairs(list) do
 		local one = pick(entry, { cause = "string", severity = "string", detail = "string", advice = "string" })
+		one.steps = steps_of(entry)
 		problems[#problems + 1] = one.cause and one.severity and one.detail and one or nil
 	end
 	return problems

@@ -3,13 +3,14 @@
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local net = require "core.net"
+local step_list = require "util.step_list"
 
 local stale_urls = {}
 
 ---@class StaleUrl
 ---@field member Member
 ---@field detail string
----@field advice string
+---@field advice string  see step_list.attach_hidden
 
 -- Only the peer port reports the cluster version.
 local function serves_peers(probe)
@@ -78,7 +79,7 @@ local function remedy(f, member, instance, probe)
 	end
 	local text = visible_data_remedy(f, member, instance)
 	if here or not serves_peers(probe) then return text end
-	return ("%s. If that node has etcd.data_dir = false, instead %s"):format(text, manual_update(member, instance, probe))
+	return { text, "If that node has etcd.data_dir = false, instead " .. manual_update(member, instance, probe) }
 end
 
 ---Returns the stale peer URLs of the cluster with quorum.
@@ -90,9 +91,10 @@ function stale_urls.of(f)
 		local probe = instance.state ~= "dead" and f.probes[instance.id]
 		local member = probe and probe.cluster_id == f.cluster.id and clusters.find(f.cluster.members, probe.member_id)
 		if probe and member and is_stale(f, member, instance, probe) then
-			table.insert(found, { member = member, advice = remedy(f, member, instance, probe),
-				detail = ("member %s on %s has the stale peer URL %s instead of %s"):format(etcd.hex(member.id), instance.id,
-					table.concat(member.peer_urls, ","), probe.peer_url) })
+			local detail = ("member %s on %s has the stale peer URL %s instead of %s"):format(etcd.hex(member.id), instance.id,
+				table.concat(member.peer_urls, ","), probe.peer_url)
+			local stale = { member = member, detail = detail }
+			table.insert(found, step_list.attach_hidden(stale, remedy(f, member, instance, probe)))
 		end
 	end
 	return found

@@ -254,7 +254,8 @@ local function guarded(run)
 	local state = state_of(run)
 	local why = state.found and locator.explain(run.place, state.found) or state.unseen and state.unseen.cause
 	state.stand_in = why and not state.may_join and { state = "unknown", path = state.data.path, read = state.data.read,
-		why = why, advice = state.unseen and state.unseen.advice or nil, unused = false, locked = false } or nil
+		why = why, advice = state.unseen and state.unseen.advice or nil, steps = state.unseen and state.unseen.steps or nil,
+		unused = false, locked = false } or nil
 	return state.stand_in or state.data
 end
 

@@ -9,6 +9,7 @@ local etcd = require "core.etcd"
 local fs = require "core.fs"
 local locator_files = require "launch.locator_files"
 local paths = require "util.paths"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 local volumes = require "etcd.storage.volumes"
 local wal = require "etcd.storage.wal"
@@ -18,17 +19,18 @@ local unseen_data = {}
 ---@class UnseenData
 ---@field cause string
 ---@field advice string
+---@field steps string[]
 ---@field unfit boolean?  not even a cluster with quorum can use what the directory holds
 
-local JOINS = "Until then, this node can only join a cluster that has quorum. "
-local RESTORE = "If no node has the data any more, stop the service and run `etcd-bootstrap restore`. "
+local JOINS = "Until then, this node can only join a cluster that has quorum"
+local RESTORE = "If no node has the data any more, stop the service and run `etcd-bootstrap restore`"
 local START_ANYWAY = "start once with `--override previous-cluster`"
 local OVERRIDE = "If you want an empty cluster, change `etcd.token`, so that the old data can never join it, and "
 	.. START_ANYWAY .. " or set the policy key `rebootstrap`"
 
 ---@return UnseenData
 local function explain(cause, remedy, restore)
-	return { cause = cause, advice = ("%s. %s%s%s"):format(remedy, JOINS, restore, OVERRIDE) }
+	return step_list.attach({ cause = cause }, step_list.of(("%s. %s"):format(remedy, JOINS), restore, OVERRIDE))
 end
 
 local function unreadable(message, restore)
@@ -83,8 +85,8 @@ end
 local function unmounted_database(run, entry)
 	if not database.is_absent(run.place.database) or entry.data_dir ~= paths.absolute(run.place.path) then return nil end
 	local cause, point = missing_volumes(entry, function(dir) return dir == entry.data_dir end)
-	return cause and { cause = cause, advice = ("Mount %s. %sIf that volume is lost, mount an empty one there, or %s")
-		:format(point, JOINS, START_ANYWAY) }
+	return cause and step_list.attach({ cause = cause },
+		{ ("Mount %s. %s"):format(point, JOINS), "If that volume is lost, mount an empty one there, or " .. START_ANYWAY })
 end
 
 -- Returns an index, and a member that a WAL's database lists or has removed from that index on, if the WAL shows one.
@@ -116,25 +118,27 @@ end
 
 local function foreign_database(run, data)
 	local place = run.place
-	return unseen_data.has_foreign_database(place, data) and {
+	return unseen_data.has_foreign_database(place, data) and step_list.attach({
 		cause = ("%s has the WAL of member %s, but the database in %s is another cluster's")
 			:format(place.wal_dir, etcd.hex(data.member_id), place.path),
-		advice = ("Stop the service, and mount or unmount the volumes so that both belong to one member. If one of them is "
-			.. "lost, move %s/member and %s away, and then rejoin the cluster or restore a backup")
-			:format(place.path, place.wal_dir),
 		unfit = true,
-	} or nil
+	}, {
+		"Stop the service, and mount or unmount the volumes so that both belong to one member",
+		("If one of them is lost, move %s/member and %s away, and then rejoin the cluster or restore a backup")
+			:format(place.path, place.wal_dir),
+	}) or nil
 end
 
 local function returned_data(run, data, entry)
 	local point, path = type(entry.mounts) == "table" and entry.mounts[entry.data_dir] or nil, run.place.path
 	if not (entry.left and entry.served and entry.left == data.member_id) then return nil end
-	return (volumes.holding(path) or { [path] = point })[path] ~= point and {
+	return (volumes.holding(path) or { [path] = point })[path] ~= point and step_list.attach({
 		cause = ("%s has the outdated data of member %s, but this node has since run as another member, whose data was on %s")
 			:format(path, etcd.hex(entry.left), point and "the volume at " .. point or "the root file system"),
-		advice = "Stop the service, and mount or unmount the volumes as they were at the last start. If you want the "
-			.. "outdated data, which lacks every later write, " .. START_ANYWAY,
-	} or nil
+	}, {
+		"Stop the service, and mount or unmount the volumes as they were at the last start",
+		"If you want the outdated data, which lacks every later write, " .. START_ANYWAY,
+	}) or nil
 end
 
 -- A move leaves a link in the old place. Until the next start, no record names the new volume.
@@ -163,7 +167,7 @@ end
 ---@return UnseenData?
 function unseen_data.find(run, data, entry, failure)
 	if data.claim and data.claim.kind == "join" then return nil end -- the cluster may need this node's vote
-	if data.unverified then return unreadable(data.unverified, "") end
+	if data.unverified then return unreadable(data.unverified) end
 	if run.restores then return nil end
 	if data.state ~= "empty" then
 		return foreign_database(run, data) or entry and (returned_data(run, data, entry) or unmounted_database(run, entry))

@@ -5,6 +5,7 @@ local etcd = require "core.etcd"
 local gate = require "core.gate"
 local guarded = require "script.guarded"
 local lazy = require "util.lazy"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 local task = require "core.task"
 local actions = lazy "reconcile.apply.actions"
@@ -45,9 +46,10 @@ end
 
 ---@return Plan
 local function with_remark(plan, remark)
-	plan = guarded.copy(plan)
-	plan.reason = plan.reason .. remark
-	return plan
+	local copy = guarded.copy(plan)
+	copy.reason = plan.reason .. remark
+	step_list.inherit(copy, plan)
+	return copy
 end
 
 ---@return Plan
@@ -68,11 +70,12 @@ end
 ---@return Plan?
 local function incomplete_data(plan, f)
 	if not f.data_dir.incomplete or plan.action ~= "start" then return nil end
-	local advice = f.cluster and f.cluster.id == f.data_dir.cluster_id and "run `etcd-bootstrap repair`" or plan.advice
-		or "leave the data in place, since its database may have the newest writes. If other members regain quorum, "
-		.. "this one can be repaired. Otherwise the cluster needs a recovery"
-	return { action = "fail", row = plan.row, advice = advice,
-		reason = ("the data is incomplete: %s (see the runbook damaged-data.md)"):format(f.data_dir.incomplete) }
+	local advice = f.cluster and f.cluster.id == f.data_dir.cluster_id and "run `etcd-bootstrap repair`"
+		or plan.advice and attribution.steps_of(plan)
+		or { "leave the data in place, since its database may have the newest writes",
+			"If other members regain quorum, this one can be repaired", "Otherwise the cluster needs a recovery" }
+	return step_list.attach_hidden({ action = "fail", row = plan.row,
+		reason = ("the data is incomplete: %s (see the runbook damaged-data.md)"):format(f.data_dir.incomplete) }, advice)
 end
 
 -- No room is made or advised in a cluster that this node may not join: a member there can have this node's name.
@@ -84,8 +87,9 @@ local function unlisted_voters(plan, f, _, proposal)
 		return { action = "wait", reason = partial.foreign, cause = "foreign-cluster", warn = true, row = plan.row }
 	end
 	if partial.doubt and plan.action == "wait" and attribution.waits_for_room(plan, proposal.rows) then
-		return { action = "wait", advice = partial.doubt.advice, cause = "member-unlisted", row = plan.row, exit = plan.exit,
-			reason = ("this node cannot join yet, and %s; %s"):format(partial.doubt.detail, partial.doubt.advice) }
+		return step_list.attach_hidden({ action = "wait", cause = "member-unlisted", row = plan.row, exit = plan.exit,
+			reason = ("this node cannot join yet, and %s; %s"):format(partial.doubt.detail, partial.doubt.advice) },
+			step_list.from(partial.doubt))
 	end
 	if partial.recorded and partial.own or partial.unknown or plan.action ~= "add" then return nil end
 	local token = partial.recorded and "it has an etcd.token that this node does not set"
@@ -98,14 +102,15 @@ end
 ---@return Plan?
 local function ambiguous_address(plan, f)
 	if not f.unproven then return nil end
-	local reason, _, advice = gate.foreign_cluster(f)
+	local reason, _, _, steps = gate.foreign_cluster(f)
 	if plan.action == "start" and f.data_dir.state == "hidden" then
 		local outcome = f.me.running and "an etcd is running here, but "
 			or "etcd gets no peers, so it starts only if it has its data: "
 		return { action = "start", reason = outcome .. reason, warn = true, row = plan.row }
 	end
 	if f.clusters[1] or plan.action ~= "wait" and plan.action ~= "claim" then return nil end
-	return { action = "wait", reason = reason, advice = advice, cause = "address-ambiguous", warn = true, row = plan.row }
+	local wait = { action = "wait", reason = reason, cause = "address-ambiguous", warn = true, row = plan.row }
+	return step_list.attach_hidden(wait, steps)
 end
 
 -- A new member without a usable certificate would count towards quorum but never connect.

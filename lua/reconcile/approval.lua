@@ -82,8 +82,8 @@ function approval.wait(f, plan)
 	end
 	return plans.wait(("the removal of %s is not approved: %s"):format(who, known.reason), {
 		row = plan.row, warn = true,
-		advice = ("the policy's approve function is asked again. To remove the member without it, run "
-			.. "`etcd-bootstrap evict --member %s` on a healthy voter"):format(plans.hex(plan.member)),
+		advice = { "the policy's approve function is asked again", ("To remove the member without it, run "
+			.. "`etcd-bootstrap evict --member %s` on a healthy voter"):format(plans.hex(plan.member)) },
 	})
 end
 

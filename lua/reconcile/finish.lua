@@ -8,6 +8,7 @@ local health = require "report.health"
 local identity = require "facts.identity"
 local net = require "core.net"
 local plan = require "sdk.plan"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local finish = {}
@@ -31,18 +32,18 @@ local function out_of_place(f, probe)
 	if f.successor then return plan.replaced(f) end
 	local cluster, restore = f.cluster, f.unfinished_restore
 	if restore and restore.here then
-		return plan.wait(restore.detail, { warn = true, advice = restore.advice, cause = "restore-unfinished" })
+		return plan.wait(restore.detail, { warn = true, advice = step_list.from(restore), cause = "restore-unfinished" })
 	end
 	if not cluster then return end
 	if cluster.id ~= probe.cluster_id and f.fork then
 		return plan.wait(("split brain: local etcd belongs to cluster %s, which has no quorum, while its fork %s has quorum")
 			:format(plan.hex(probe.cluster_id), plan.hex(cluster.id)),
-			{ warn = true, advice = f.fork.advice, cause = "split-brain" })
+			{ warn = true, advice = { f.fork.advice }, cause = "split-brain" })
 	elseif cluster.id ~= probe.cluster_id and not founding(f, probe) then
 		return plan.wait(("possible split brain: local etcd belongs to cluster %s, which has no quorum, while cluster %s "
 			.. "has quorum. Stop etcd in the cluster that the clients do not use, and "
 			.. "keep its data"):format(plan.hex(probe.cluster_id),
-			plan.hex(cluster.id)), { warn = true, advice = plan.rejoin_advice(f.data_dir, cluster.id, f) })
+			plan.hex(cluster.id)), { warn = true, advice = { plan.rejoin_advice(f.data_dir, cluster.id, f) } })
 	elseif cluster.id ~= probe.cluster_id then
 		return fail(("local etcd belongs to cluster %s, but cluster %s has quorum"):format(plan.hex(probe.cluster_id),
 			plan.hex(cluster.id)), "to join that cluster, restart the service that runs etcd on this node")
@@ -121,9 +122,9 @@ local function sought_elsewhere(f, probe)
 	if not member or not facts.moved(member, f.me, f.inventory and f.inventory.resolved) then return "" end
 	return (". Its peers cannot connect, because its registered peer URL is %s, but it now uses %s"):format(
 		table.concat(member.peer_urls, ","), table.concat(f.me.peer_urls, ",")),
-		"if most peer URLs changed at once, restart all nodes with their old URLs, then move to the new URLs one node at "
-			.. "a time. If the old addresses are gone, run `etcd-bootstrap recover` instead, only on the node with the "
-			.. "newest data"
+		{ "if most peer URLs changed at once, restart all nodes with their old URLs, then move to the new URLs one node at "
+			.. "a time",
+			"If the old addresses are gone, run `etcd-bootstrap recover` instead, only on the node with the newest data" }
 end
 
 -- The other members have quorum without this one. A stalled disk, a blocked link and a WAL from another time all look
@@ -131,9 +132,9 @@ end
 local function apart(f, probe)
 	return plan.wait(("local etcd is running but not healthy, although cluster %s has quorum"):format(
 		plan.hex(probe.cluster_id)), { symptom = true,
-			advice = ("the cause is unknown: read etcd's log. If this disk was restored from a volume snapshot%s (and only "
+			advice = { "the cause is unknown: read etcd's log", ("If this disk was restored from a volume snapshot%s (and only "
 				.. "then), stop the service, move %s/member away and start the service")
-				:format(f.data_dir.state == "hidden" and ", or its member was removed" or "", f.data_dir.path or "DATA_DIR") })
+				:format(f.data_dir.state == "hidden" and ", or its member was removed" or "", f.data_dir.path or "DATA_DIR") } })
 end
 
 -- A starting etcd responds to clients only once it has had quorum. Just after losing it, etcd does not respond either,

@@ -10,6 +10,7 @@ local members = require "report.members"
 local minor = require "etcd.version".minor
 local plan = require "sdk.plan"
 local precondition = require "facts.precondition"
+local step_list = require "util.step_list"
 
 local replacing = {}
 
@@ -51,7 +52,8 @@ local function unrest(f, cluster)
 	if not f.inventory then return "discovery failed: " .. (f.inventory_why or "the provider gave no instance list") end
 	for _, member in ipairs(cluster.members) do
 		if members.is_gone(f, member) then
-			return ("member %s is unhealthy: %s"):format(plan.who(member), members.advise_eviction(f, { member }))
+			return ("member %s is unhealthy: %s"):format(plan.who(member),
+				step_list.text(members.advise_eviction(f, { member })))
 		end
 	end
 	local obstacle = precondition.obstacle(f, "a replacement", cluster.leader) -- the next node may be the leader's

@@ -6,6 +6,7 @@ local facts = require "sdk.facts"
 local liveness = require "facts.liveness"
 local net = require "core.net"
 local plan = require "sdk.plan"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 ---What a node's probe and its provider show.
@@ -56,19 +57,19 @@ end
 
 ---Returns how to get etcd started on this node. Nothing shows whether a stopped unit has tried to, so it covers that.
 ---@param s Evidence
----@return string
+---@return string[]
 function advice.start_here(s)
 	local f = assert(s.facts)
 	if (s.supervisor or {}).running or advice.state_of_probe(clusters.probe_at(f, f.me.peer_urls[1])) == "empty" then
-		return "wait for the service, which is running on this node. If that lasts, read its log"
+		return { "wait for the service, which is running on this node", "If that lasts, read its log" }
 	end
-	local text = "start the service (etcd-bootstrap run or supervise). If it has been started, read its log and etcd's to "
-		.. "see why etcd is not running: the cause is unknown here"
+	local text = "If it has been started, read its log and etcd's to see why etcd is not running: the cause is unknown "
+		.. "here"
 	if s.host.hand_over then
 		text = ("%s. The data directory belongs to root; only if etcd runs as the user etcd, %s")
 			:format(text, s.host.hand_over)
 	end
-	return table.concat({ text, advice.hidden_data(f) }, ". ")
+	return step_list.of("start the service (etcd-bootstrap run or supervise)", text, advice.hidden_data(f))
 end
 
 ---@param probe Probe?
@@ -131,13 +132,14 @@ end
 ---Returns the advice for nodes whose host names do not resolve.
 ---@param f Facts
 ---@param names string[]
----@return string
+---@return string[]
 function advice.resolve(f, names)
 	local text = names[2] and "correct the host names of %s, which do not resolve"
 		or "correct the host name of %s, which does not resolve"
 	local given = f.inventory and on_guessed_names(f.inventory)
-	return ("%s: %s the DNS zone and %s's resolver, including /etc/hosts"):format(text:format(advice.names(names)),
-		given and given .. ". Otherwise check" or "check the policy key `discover`,", advice.here(f))
+	local dns = ("the DNS zone and %s's resolver, including /etc/hosts"):format(advice.here(f))
+	return step_list.prefix(text:format(advice.names(names)) .. ": ",
+		given and { given, "Otherwise check " .. dns } or "check the policy key `discover`, " .. dns)
 end
 
 return advice

@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local facts = require "facts.clusters"
 local plans = require "sdk.plan"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local alarms = {}
@@ -60,13 +61,14 @@ end
 ---Returns etcd's procedure for an alarm. With fewer than three voters, no majority shows which data is right.
 ---@param cluster Cluster
 ---@param alarm Alarm
----@return string
+---@return Advice
 function alarms.remedy(cluster, alarm)
 	if alarm.alarm == "NOSPACE" then return alarms.FREE_SPACE .. ", which also clears the alarm" end
 	if alarm.alarm ~= "CORRUPT" then return "find the cause in etcd's log and fix it, then " .. CLEAR end
-	local repair = #facts.voters(cluster) < 3 and "If the hashes differ, restore a snapshot from before the corruption"
-		or "On a node whose hash differs, run `etcd-bootstrap repair`"
-	return ("%s. %s. If it remains once the hashes match, %s"):format(COMPARE, repair, CLEAR)
+	local repair = #facts.voters(cluster) < 3
+		and { COMPARE, "If the hashes differ, restore a snapshot from before the corruption" }
+		or COMPARE .. ". On a node whose hash differs, run `etcd-bootstrap repair`"
+	return step_list.of(repair, "If it remains once the hashes match, " .. CLEAR)
 end
 
 return alarms

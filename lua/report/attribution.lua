@@ -4,6 +4,7 @@
 -- reading messages. Pure.
 -- SPDX-License-Identifier: MIT
 local lazy = require "util.lazy"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 local causes = lazy "report.causes"
 
@@ -84,8 +85,8 @@ end
 
 local CONDITIONS = tables.set "Also If Once Only Otherwise To"
 
----Splits advice into steps. A sentence begins a step only if it has its own condition, so that no step is separated
----from its precondition or its warning.
+---Splits the advice of a script or an older supervisor into steps. A sentence begins a step only if it has its own
+---condition, so that no step is separated from its precondition or its warning.
 ---@param text string
 ---@return string[]
 function attribution.steps(text)
@@ -97,6 +98,25 @@ function attribution.steps(text)
 	end
 	steps[#steps + 1] = text:sub(from)
 	return steps
+end
+
+---Returns the steps of a plan, or of a supervisor's job or problem. Only advice without a matching list is parsed.
+---@param holder {advice: string?}
+---@return string[]
+function attribution.steps_of(holder)
+	return step_list.of(step_list.attached(holder) or holder.advice and attribution.steps(holder.advice))
+end
+
+---Cuts a detail that quotes its advice between the steps of that advice. Any other detail stays in one piece.
+---@param detail string
+---@param steps string[]?
+---@return string[]
+function attribution.cut(detail, steps)
+	local at = steps and detail:lower():find(step_list.text(steps):lower(), 1, true)
+	if not (steps and at) then return { detail } end
+	local parts = step_list.of(steps)
+	parts[1] = detail:sub(1, at + #steps[1] - 1)
+	return step_list.suffix(parts, detail:sub(at + #step_list.text(steps)))
 end
 
 ---Replaces each command that a text tells the operator to run.

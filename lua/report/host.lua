@@ -13,6 +13,7 @@ local overrides = require "etcd.overrides"
 local permissions = require "report.permissions"
 local shell = require "util.shell"
 local standby = require "script.standby"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 local tls = require "report.tls"
 local tls_files = require "report.tls_files"
@@ -155,7 +156,7 @@ function host.detect(s, add)
 		add_path(denial.path, code_of(denial, s.host.tls), detail, step).prevents_start = denial.lost
 	end
 	local data = s.facts and s.facts.data_dir
-	if data and data.advice and not s.facts.me.running then add("not-ready/data", data.why, data.advice) end
+	if data and data.advice and not s.facts.me.running then add("not-ready/data", data.why, step_list.from(data)) end
 	if s.host.no_inodes then
 		add_path(s.host.full, "disk-full/exhausted",
 			("the disk of %s has run out of inodes: fewer than %d are free, and each new file of etcd needs one")
@@ -170,8 +171,8 @@ function host.detect(s, add)
 	if s.host.foreign then
 		add("address-not-local",
 			("this node cannot listen on %s, which no active network interface has"):format(s.host.foreign),
-			'behind NAT, set the policy key `etcd.listen` to "any" or to a local address. Otherwise correct the provider '
-				.. "option `self` or the policy key `etcd.address`, or bring the interface up if it is down")
+			{ 'behind NAT, set the policy key `etcd.listen` to "any" or to a local address', "Otherwise correct the provider "
+				.. "option `self` or the policy key `etcd.address`, or bring the interface up if it is down" })
 	end
 end
 

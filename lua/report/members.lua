@@ -6,6 +6,7 @@ local etcd = require "core.etcd"
 local gate = require "core.gate"
 local liveness = require "facts.liveness"
 local plan = require "sdk.plan"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local members = {}
@@ -53,14 +54,14 @@ local function advise_unmatched(f, member, ids)
 	local text = ("the provider no longer lists %s, which is removed only once it is known not to run on %s: %s")
 		:format(plan.who(member), advice.names(ids), step)
 	if f.data_dir.state ~= "hidden" then return text end
-	return ("%s. If etcd-bootstrap is already waiting there, run `etcd-bootstrap evict --member %s --override "
-		.. "not-proven-dead` on a healthy voter"):format(text, plan.hex(member.id))
+	return { text, ("If etcd-bootstrap is already waiting there, run `etcd-bootstrap evict --member %s --override "
+		.. "not-proven-dead` on a healthy voter"):format(plan.hex(member.id)) }
 end
 
 ---Returns the advice for members that are gone.
 ---@param f Facts
 ---@param gone Member[]
----@return string
+---@return Advice
 function members.advise_eviction(f, gone)
 	local names = {}
 	for i, member in ipairs(gone) do
@@ -68,10 +69,11 @@ function members.advise_eviction(f, gone)
 		if ids[1] then return advise_unmatched(f, member, ids) end
 		names[i] = plan.who(member)
 	end
-	return ("the provider shows that %s %s gone. Unless a supervisor or a new node evicts %s, run `etcd-bootstrap evict` "
-		.. "on a healthy voter. To bypass the policy and its grace period, add `--member %s`"):format(
-		table.concat(names, ", "), gone[2] and "are" or "is", gone[2] and "them" or "it",
-		gone[2] and "ID" or plan.hex(gone[1].id))
+	return {
+		("the provider shows that %s %s gone. Unless a supervisor or a new node evicts %s, run `etcd-bootstrap evict` on a "
+			.. "healthy voter"):format(table.concat(names, ", "), gone[2] and "are" or "is", gone[2] and "them" or "it"),
+		("To bypass the policy and its grace period, add `--member %s`"):format(gone[2] and "ID" or plan.hex(gone[1].id)),
+	}
 end
 
 -- Indexes the probes by member ID or, if the response had none, by peer URL. Another etcd at a member's address says
@@ -148,12 +150,12 @@ local function advise_learner(f, status)
 	local name = status.member.instance or plan.who(status.member)
 	local step = advice.state_of_probe(status.probe) == "unresolved" and advice.resolve(f, { name })
 		or "if that lasts, run `etcd-bootstrap diagnose` on " .. name
-	return ("%s. %s"):format(step, members.REPLACE)
+	return step_list.of(step, members.REPLACE)
 end
 
 ---Describes a learner that cannot be promoted because it is not healthy, and what to do about it.
 ---@param f Facts
----@return string? problem, string? advice, Member? learner
+---@return string? problem, Advice? advice, Member? learner
 function members.stuck_learner(f)
 	for i, member in ipairs(f.cluster and f.cluster.members or {}) do
 		local status = member.learner and members.of(f, f.cluster)[i]

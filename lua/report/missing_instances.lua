@@ -101,11 +101,14 @@ end
 ---@param f Facts
 ---@param cluster Cluster
 ---@param missing Member[]  voters that `includes` accepts
----@return string
+---@return Advice
 function missing_instances.advise(f, cluster, missing)
 	if not is_full(f) then return advise_start(missing) end
-	return ("%s. If you have scaled down on purpose, run %s. Otherwise set %s")
-		:format(describe(f, missing), evict_commands(missing, " --override not-proven-dead"), raise(f, cluster, missing))
+	return {
+		describe(f, missing),
+		"If you have scaled down on purpose, run " .. evict_commands(missing, " --override not-proven-dead"),
+		"Otherwise set " .. raise(f, cluster, missing),
+	}
 end
 
 ---Returns the advice for voters that `is_surplus` accepts and that cannot retire. A deleted pod's etcd may go on voting
@@ -113,17 +116,17 @@ end
 ---@param f Facts
 ---@param cluster Cluster
 ---@param surplus Member[]
----@return string
+---@return string[]
 function missing_instances.advise_surplus(f, cluster, surplus)
 	local voters, noun = #clusters.voters(cluster), surplus[2] and "instances" or "instance"
 	local cause = ("a scale-down has removed the %s of %s"):format(noun, names(surplus))
 	if voters - #surplus < clusters.majority(voters) then
-		local them = surplus[2] and "them" or "it"
-		return ("%s, which quorum still needs. If no supervisor has evicted %s two minutes after the scale-down, set %s")
-			:format(cause, them, raise(f, cluster, surplus))
+		return { cause .. ", which quorum still needs",
+			("If no supervisor has evicted %s two minutes after the scale-down, set %s")
+				:format(surplus[2] and "them" or "it", raise(f, cluster, surplus)) }
 	end
-	return ("%s, so no replacement is needed. If no supervisor evicts %s, run %s")
-		:format(cause, surplus[2] and "them" or "it", evict_commands(surplus, ""))
+	return { cause .. ", so no replacement is needed",
+		("If no supervisor evicts %s, run %s"):format(surplus[2] and "them" or "it", evict_commands(surplus, "")) }
 end
 
 return missing_instances

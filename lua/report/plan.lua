@@ -27,6 +27,15 @@ function report.clean(text)
 	return utf8.len(text) and text or (text:gsub("[\x80-\xff]", "?"))
 end
 
+---Returns a list of texts for JSON, each as `clean` returns it.
+---@param texts string[]?
+---@return table
+function report.clean_list(texts)
+	local list = json.list {}
+	for i, text in ipairs(texts or {}) do list[i] = report.clean(text) end
+	return list
+end
+
 -- Returns the text as one line that is safe for a terminal, with secrets redacted.
 function report.one_line(text)
 	return log.escape((log.redact(text):gsub("[%s%c]+", " ")))

@@ -5,6 +5,7 @@
 -- SPDX-License-Identifier: MIT
 local attribution = require "report.attribution"
 local causes = require "report.causes"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 ---@class Problem  Its severity, subject, `expected`, `symptom` and `leads` begin as its cause declares them.
@@ -14,6 +15,7 @@ local tables = require "util.tables"
 ---@field subject string  "cluster", "node", or the name of a job or a path
 ---@field detail string
 ---@field advice string?  it never names a command that adds or removes a member past the safety gate
+---@field steps string[]?  the same as a list. It remains if `advice` is left out because the detail quotes it
 ---@field because string?  the cause that its evidence names; it is left out while that is listed
 ---@field expected boolean?
 ---@field prevents_start boolean?  this instance does, although its cause does not declare that
@@ -42,7 +44,7 @@ local tables = require "util.tables"
 ---@field jobs JobReport[]  of a running supervisor
 ---@field found Problem[]  what the earlier detectors have added
 
----@alias AddProblem fun(code: string, detail: string, advice: string?): Problem
+---@alias AddProblem fun(code: string, detail: string, advice: Advice?): Problem
 ---@alias Detector fun(s: Evidence, add: AddProblem)
 
 local problems = {}
@@ -74,9 +76,9 @@ local function detect(s)
 	local function add(code, detail, advice)
 		local declared = causes.get(code) or error(("report/causes.lua does not declare %s"):format(code), 2)
 		if type(detail) ~= "string" then error(("the problem %s has no detail"):format(code), 2) end
-		table.insert(s.found, { cause = declared.cause, code = code, severity = declared.severity,
+		table.insert(s.found, step_list.attach({ cause = declared.cause, code = code, severity = declared.severity,
 			subject = declared.subject, expected = declared.expected, leads = declared.leads, symptom = declared.symptom,
-			detail = detail, advice = advice or nil })
+			detail = detail }, advice))
 		return s.found[#s.found]
 	end
 	local detectors, errors = tables.copy(s.detectors or {}), tables.copy(s.host.errors or {})
@@ -122,9 +124,10 @@ end
 local function drop_repeated_advice(list)
 	local previous
 	for _, problem in ipairs(list) do
-		local advice = problem.advice
-		if advice and (advice == previous or attribution.repeats_advice(problem)) then
+		if problem.advice and attribution.repeats_advice(problem) then
 			problem.advice = nil
+		elseif problem.advice == previous and previous then
+			problem.advice, problem.steps = nil, nil
 		end
 		previous = problem.advice
 	end

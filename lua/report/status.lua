@@ -127,7 +127,8 @@ local function problem_rows(found)
 	local out = json.list {}
 	for i, problem in ipairs(found) do
 		out[i] = { severity = problem.severity, subject = report.clean(problem.subject), cause = problem.cause,
-			detail = report.clean(problem.detail), advice = or_null(problem.advice and report.clean(problem.advice)) }
+			detail = report.clean(problem.detail), advice = or_null(problem.advice and report.clean(problem.advice)),
+			steps = report.clean_list(problem.steps) }
 	end
 	return out
 end

@@ -3,6 +3,7 @@
 local auto_tls = require "etcd.auto_tls"
 local advice = require "report.advice"
 local clusters = require "facts.clusters"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local tls = {}
@@ -23,8 +24,8 @@ local REMEDIES = {
 		.. "The certificates that it has signed stay valid. Restart each etcd whose CA file has changed",
 	replace_ca = "That CA file rejects the other nodes' certificates too, so put the cluster's CA certificate back, and "
 		.. "restart etcd, which reads it only at its start",
-	reissue = "Install a certificate from the cluster's CA that covers this node's address and allows server and client "
-		.. "authentication; etcd needs no restart. If the CA file is the wrong one, correct it and restart etcd",
+	reissue = { "Install a certificate from the cluster's CA that covers this node's address and allows server and client "
+		.. "authentication; etcd needs no restart", "If the CA file is the wrong one, correct it and restart etcd" },
 }
 
 local DISTRUST = tables.set "untrusted refused closed" -- the failures for which either side may be at fault
@@ -88,7 +89,7 @@ local function describe(findings, renewal, f)
 	end
 	local effect = findings[1].proven and "this node's certificate is refused on new peer connections: "
 		or findings[1].kind == "suspect" and "this node's certificate is refused: " or ""
-	return effect .. table.concat(texts, "; "), table.concat(remedies, ". ")
+	return effect .. table.concat(texts, "; "), step_list.of(table.unpack(remedies))
 end
 
 ---Returns how the handshake at a port failed. A closed connection is no evidence: a stopping etcd closes them too.
@@ -137,7 +138,7 @@ local function of_client(f, add)
 	if not keys[1] then return nil end
 	local detail = ("TLS connections to %s fail: %s"):format(advice.names(keys), f.probes[keys[1]].client_tls.why)
 	return add("certificate-invalid", detail,
-		advice.CLIENT_FILES .. ". If this host's files are right, run `etcd-bootstrap diagnose` on a node")
+		{ advice.CLIENT_FILES, "If this host's files are right, run `etcd-bootstrap diagnose` on a node" })
 end
 
 -- The local files are in order here. They are still the likelier fault if several nodes disagree and none agrees.

@@ -4,6 +4,7 @@
 local holes = require "script.holes"
 local sealed = require "script.sealed"
 local source = require "script.source"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 local task = require "core.task"
 
@@ -54,6 +55,7 @@ function guarded.plain(value)
 		end
 		local twin = {}
 		holes.inherit(twin, one)
+		step_list.inherit(twin, one)
 		for k, v in next, one do
 			count = count + 1
 			if count > MOST then error(("a table with too many entries (limit: %d)"):format(MOST), 0) end

@@ -8,6 +8,7 @@ local etcd = require "core.etcd"
 local liveness = require "facts.liveness"
 local rule = require "script.rule"
 local standby = require "script.standby"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 local tokens = require "etcd.tokens"
 
@@ -16,7 +17,23 @@ local tokens = require "etcd.tokens"
 ---@class sdk.plan
 local plan = {}
 
----Returns a plan.
+---Sets a plan's `advice` to the steps, joined with ". ", and returns the plan. `diagnose` numbers these steps for as
+---long as that text is unchanged.
+---@param made Plan
+---@param steps string[]
+---@return Plan
+function plan.advise(made, steps)
+	return step_list.attach_hidden(made, steps)
+end
+
+---Returns the `advice` of a plan or a fact as a list of steps. A text that was not given as a list is one step.
+---@param holder {advice: string?}
+---@return string[]
+function plan.steps(holder)
+	return step_list.from(holder)
+end
+
+---Returns a plan. An `advice` that is a list is passed to `advise`.
 ---@param action string
 ---@param reason string  one sentence for the log
 ---@param fields table?  further fields, such as `member` or `advice`
@@ -24,7 +41,9 @@ local plan = {}
 function plan.of(action, reason, fields)
 	local made = fields or {}
 	made.action, made.reason = action, reason
-	return made
+	local steps = made.advice
+	local is_list = type(steps) == "table" and (type(steps[1]) == "string" or next(steps) == nil)
+	return is_list and plan.advise(made, steps) or made
 end
 
 ---Returns a `wait` plan.
@@ -52,19 +71,22 @@ local function separate_data(f, id)
 	local advice = data_sets.ADVICE
 	local fault = ("split brain: %d separate clusters have the same ID, %s (on %s), as when etcd starts with its "
 		.. "default peer URL or on a copied disk"):format(#places, etcd.hex(id), table.concat(places, "; on "))
-	return plan.of("fail", ("%s. %s"):format(fault, advice), { exit = 5, fault = fault, advice = advice })
+	return plan.of("fail", ("%s. %s"):format(fault, advice), { exit = 5, fault = fault, advice = { advice } })
 end
 
 -- Returns advice if the instance list has all the nodes of one cluster, but only some of the other's.
-local function wrong_entry(f, first, second)
+local function wrong_entry(f, first, second, otherwise)
 	local function is_partial(cluster)
 		local listed = tables.filter(cluster.witnesses, function(key) return clusters.instance(f.inventory, key) end)
 		return listed[1] ~= nil and clusters.unlisted_voters(f, cluster)[1] ~= nil
 	end
 	if is_partial(first) == is_partial(second) then return nil end
 	local partial = is_partial(first) and first or second
-	return ("discovery finds only a part of cluster %s, so first check the policy key `discover`. If that cluster is a "
-		.. "neighbour's, take %s out of the list. Otherwise "):format(etcd.hex(partial.id), nodes_of(f, partial))
+	return {
+		("discovery finds only a part of cluster %s, so first check the policy key `discover`"):format(etcd.hex(partial.id)),
+		("If that cluster is a neighbour's, take %s out of the list"):format(nodes_of(f, partial)),
+		"Otherwise " .. otherwise,
+	}
 end
 
 ---Returns a `fail` plan with exit status 5 if two clusters have quorum, or if the marker names another cluster.
@@ -80,7 +102,7 @@ function plan.split_brain(f)
 		local fault = ("split brain: two clusters have quorum, %s (on %s) and %s (on %s)"):format(
 			etcd.hex(first.id), table.concat(first.witnesses, ", "), etcd.hex(second.id), table.concat(second.witnesses, ", "))
 		return plan.of("fail", fault .. ". Stop the cluster that the clients do not use, and keep its data", { exit = 5,
-			fault = fault, advice = f.fork and f.fork.advice or (wrong_entry(f, first, second) or "") .. stop_one })
+			fault = fault, advice = f.fork and { f.fork.advice } or wrong_entry(f, first, second, stop_one) or { stop_one } })
 	end
 	local marker, cluster = f.marker, f.cluster
 	if not cluster or not marker or not marker.confirmed then return nil end
@@ -90,17 +112,17 @@ function plan.split_brain(f)
 		return plan.of("fail", ("possible split brain: cluster %s has quorum, but the bootstrap marker names cluster %s. "
 			.. "Make sure that %s is gone for good, then remove the marker (see the policy key `marker`)")
 			:format(etcd.hex(cluster.id), etcd.hex(marker.cluster_id), etcd.hex(marker.cluster_id)),
-			{ exit = 5, advice = "if the cluster was restored, remove the bootstrap marker; otherwise " .. stop_one })
+			{ exit = 5, advice = { "if the cluster was restored, remove the bootstrap marker; otherwise " .. stop_one } })
 	end
 end
 
 local function order_advice(f, order)
 	if liveness.dead({ name = order.node, peer_urls = {} }, f.inventory) then
-		return ("node %s is gone, so repeat its `%s --cluster` on this node. Only if the new cluster has never started, "
-			.. "`%s` returns to the old one"):format(order.node, order.command, order.cancel)
+		return { ("node %s is gone, so repeat its `%s --cluster` on this node"):format(order.node, order.command),
+			("Only if the new cluster has never started, `%s` returns to the old one"):format(order.cancel) }
 	end
-	return ("if `%s --cluster` on node %s was interrupted, run that again there. To return to the old cluster, run `%s` "
-		.. "there"):format(order.command, order.node, order.cancel)
+	return { ("if `%s --cluster` on node %s was interrupted, run that again there"):format(order.command, order.node),
+		("To return to the old cluster, run `%s` there"):format(order.cancel) }
 end
 
 ---Returns a `fail` plan if a restore or a recovery has replaced the cluster of this node's data, or a `wait` plan while
@@ -111,11 +133,11 @@ function plan.replaced(f)
 	if f.order and not clusters.works(f, f.order.successor) then
 		local advice = order_advice(f, f.order)
 		if f.successor and f.cluster and replaces(f, f.cluster.id, f.data_dir.cluster_id) then
-			advice = ("cluster %s has quorum instead. To move this node's old data aside and join it, run `%s`")
-				:format(etcd.hex(f.cluster.id), f.successor.command)
+			advice = { ("cluster %s has quorum instead. To move this node's old data aside and join it, run `%s`")
+				:format(etcd.hex(f.cluster.id), f.successor.command) }
 		elseif f.cluster and f.cluster.id == f.data_dir.cluster_id and (f.cluster.alarms or {})[1] then
-			advice = advice .. ". A cluster with an alarm cannot record a cancellation: if that command finds nothing to "
-				.. "cancel, start this node's service once with `--override superseded`"
+			advice = step_list.suffix(advice, ". A cluster with an alarm cannot record a cancellation: if that command finds "
+				.. "nothing to cancel, start this node's service once with `--override superseded`")
 		end
 		return plan.wait(("etcd is stopped, because `%s --cluster` on node %s is replacing its cluster with cluster %s")
 			:format(f.order.command, f.order.node, etcd.hex(f.order.successor)), { warn = true, advice = advice })
@@ -123,20 +145,21 @@ function plan.replaced(f)
 	if not f.successor then return nil end
 	local id, responds = etcd.hex(f.successor.id), false
 	for _, probe in pairs(f.probes) do responds = responds or probe.cluster_id == f.successor.id end
-	local advice = ("to move this node's old data aside and join, run `%s`"):format(f.successor.command)
+	local advice = { ("to move this node's old data aside and join, run `%s`"):format(f.successor.command) }
 	if f.successor.pending then
 		return plan.wait(("cluster %s has no quorum, and cluster %s was created from it in a restore or recovery. etcd is "
 			.. "stopped unless it regains quorum within 30 s"):format(etcd.hex(f.data_dir.cluster_id), id),
 			{ warn = true, advice = advice })
 	elseif not responds then
-		advice = ("start cluster %s. Then, %s. If that cluster is permanently lost, restore its backup, or start the service "
-			.. "once with `--override superseded` to use this node's older data"):format(id, advice)
+		advice = step_list.prefix(("start cluster %s. Then, "):format(id), advice)
+		table.insert(advice, "If that cluster is permanently lost, restore its backup, or start the service once with "
+			.. "`--override superseded` to use this node's older data")
 	elseif not clusters.works(f, f.successor.id) then
-		advice = ("first bring back the quorum of cluster %s, on its own nodes. Then, %s"):format(id, advice)
+		advice = step_list.prefix(("first bring back the quorum of cluster %s, on its own nodes. Then, "):format(id), advice)
 	end
 	local fault = ("cluster %s was replaced by cluster %s in a restore or recovery"):format(
 		etcd.hex(f.data_dir.cluster_id), id)
-	return plan.of("fail", ("%s; %s"):format(fault, advice), { fault = fault, advice = advice })
+	return plan.of("fail", ("%s; %s"):format(fault, step_list.text(advice)), { fault = fault, advice = advice })
 end
 
 ---Returns the plan of the first rule that applies.

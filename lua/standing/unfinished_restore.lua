@@ -5,6 +5,7 @@ local backups = require "history.backups"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local fs = require "core.fs"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local unfinished_restore = {}
@@ -15,6 +16,7 @@ local unfinished_restore = {}
 ---@field recoverable boolean?  it would replace incomplete data, and no restored member responds
 ---@field detail string
 ---@field advice string
+---@field steps string[]
 
 -- An automatic restore and one with --cluster name the members that take the first backup.
 local function is_by_node(record)
@@ -90,15 +92,15 @@ local function advise(f, nodes, pending)
 		nodes.unknown[1] and "each node where it has not been run" or table.concat(pending, ", "))
 	if not (nodes.old[1] or nodes.unknown[1]) then return text end
 	if nodes.incomplete[1] then
-		return ("the incomplete data on %s may have newer writes than the backup. To keep them, stop the service on the "
-			.. "restored nodes, then run `etcd-bootstrap diagnose` on %s for the recovery command. To give them up and %s")
-			:format(table.concat(nodes.incomplete, ", "), nodes.incomplete[1], text)
+		return { ("the incomplete data on %s may have newer writes than the backup. To keep them, stop the service on the "
+			.. "restored nodes, then run `etcd-bootstrap diagnose` on %s for the recovery command")
+			:format(table.concat(nodes.incomplete, ", "), nodes.incomplete[1]), "To give them up and " .. text }
 	end
 	local too_few = not f.cluster and #nodes.old + #nodes.unknown < clusters.majority(#f.founding.list)
-	return text .. ". The old data must be set aside for that, and its writes after the backup are then lost. If you need "
-		.. (too_few and "them, stop the restored nodes and recover the old cluster instead, as most nodes lack its data"
-			or "them, keep the old cluster instead, and start its stopped members")
-		.. '; see "An unfinished restore" in the restore guide'
+	local keep = too_few and "stop the restored nodes and recover the old cluster instead, as most nodes lack its data"
+		or "keep the old cluster instead, and start its stopped members"
+	return { text .. ". The old data must be set aside for that, and its writes after the backup are then lost",
+		('If you need them, %s; see "An unfinished restore" in the restore guide'):format(keep) }
 end
 
 -- The cluster ID depends on the listed nodes, so with others the same command would create another cluster.
@@ -118,9 +120,10 @@ local function examine(run, f, history, cluster)
 	local pending = table.move(nodes.empty, 1, #nodes.empty, #nodes.old + 1, tables.copy(nodes.old))
 	if not pending[1] and not all_refuse(f, id) then return nil end
 	table.sort(pending)
-	return { here = f.data_dir.cluster_id == id, certain = #f.founding.list - #pending < majority,
+	local found = { here = f.data_dir.cluster_id == id, certain = #f.founding.list - #pending < majority,
 		recoverable = nodes.incomplete[1] and not tables.find(f.clusters, "id", id), -- a recovery would prefer that cluster
-		detail = describe(run.policy, record, nodes, pending), advice = advise(f, nodes, pending) }
+		detail = describe(run.policy, record, nodes, pending) }
+	return step_list.attach(found, advise(f, nodes, pending))
 end
 
 ---Returns the unfinished restore on the listed nodes, if there is one.

@@ -1,6 +1,7 @@
 -- jobs.lua - the list of the supervisor's jobs, and how they are run. job.lua has their interface.
 -- SPDX-License-Identifier: MIT
 local hook = require "supervisor.hook"
+local step_list = require "util.step_list"
 local worker = require "supervisor.worker"
 
 -- The files in jobs/, in the order of their reports.
@@ -33,7 +34,8 @@ local NAMES = {
 ---@field since number?  Unix time when it began running
 ---@field error string?  the last failure, unless there has been a success since
 ---@field cause string?  of that failure, likewise. While that cause is listed, the job is no problem of its own
----@field advice string?  the operator's next step
+---@field advice string?  what the operator should do
+---@field steps string[]?  the same as a list; a job needs to set it only for advice of several steps
 ---@field summary string?  a line that the status page always shows
 ---@field metrics Metric[]?
 ---@field status table?  what /status shows of it
@@ -130,7 +132,7 @@ function jobs:reports(f)
 			report.condition, report.error = "failed", "it is suspended while the policy is invalid"
 			report.advice, report.detail, report.suspended = "correct the policy", nil, true
 		end
-		report.name, reports[i] = entry.name, report
+		report.name, reports[i] = entry.name, step_list.attach(report, step_list.from(report))
 	end
 	return reports
 end

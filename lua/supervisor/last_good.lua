@@ -106,7 +106,8 @@ local function other_cluster(f)
 	for _, cluster in ipairs(f.clusters) do
 		if cluster.id ~= f.data_dir.cluster_id then
 			return plan.wait(("not starting etcd, because cluster %s responds and may have replaced this node's cluster %s")
-				:format(plan.hex(cluster.id), plan.hex(f.data_dir.cluster_id)), { warn = true, advice = "correct the policy" })
+				:format(plan.hex(cluster.id), plan.hex(f.data_dir.cluster_id)),
+				{ warn = true, advice = { "correct the policy" } })
 		end
 	end
 end

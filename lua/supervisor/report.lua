@@ -10,6 +10,7 @@ local host = require "report.host"
 local lost_access = require "report.lost_access"
 local plan_report = require "report.plan"
 local problems = require "report.problems"
+local step_list = require "util.step_list"
 local steps = require "reconcile.apply.history"
 local supervised = require "reconcile.supervised"
 local tables = require "util.tables"
@@ -137,7 +138,8 @@ function report.object(r)
 	for i, job in ipairs(r.jobs) do
 		jobs[i] = { name = job.name, condition = job.condition, detail = clean(job.detail), error = clean(job.error),
 			advice = clean(job.advice), critical = job.critical or nil, suspended = job.suspended, part_of = job.part_of,
-			queued = job.queued, cause = job.cause, waits_for = job.waits_for }
+			queued = job.queued, cause = job.cause, waits_for = job.waits_for,
+			steps = job.advice and plan_report.clean_list(step_list.from(job)) }
 	end
 	return {
 		state = r.state, since = math.floor(r.since), restarts = restarts, keeper = r.coordinator.held,

@@ -157,10 +157,11 @@ end)
 
 describe("the steps of diagnose", function()
 	local function of(text)
-		return (select(2, steps.of({ facts = { data_dir = {} }, problems = { { severity = "warning", detail = "x", advice = text } } }, {})))
+		local job = { name = "fork", condition = "failed", critical = true, error = "x", advice = text }
+		return select(3, diagnosis.run { supervisor = { jobs = { job } } }).steps
 	end
 
-	it("begin at a sentence with its own condition, and never inside a quotation", function()
+	it("begin, in an older supervisor's text, at a sentence with its own condition, and never inside a quotation", function()
 		assert.same({ "x; stop it. Then move it. That loses data", "Otherwise wait", "If that lasts, run `a. If b`" },
 			of "stop it. Then move it. That loses data. Otherwise wait. If that lasts, run `a. If b`")
 		assert.same({ 'x; it said "No. If so"' }, of 'it said "No. If so"')

@@ -65,7 +65,7 @@ describe("evict", function()
 		f.journal.pending_since[learner] = f.now - 20
 		assert.matches("900 s to start.*%-%-member " .. plan.hex(learner), evict.decider(policy())(f).reason)
 		assert.equal("standby", evict.decider(policy(steady { evict = false }))(f).action)
-		assert.matches("`etcd%-bootstrap evict`", (select(2, require "report.members".stuck_learner(f))))
+		assert.matches("`etcd%-bootstrap evict`", (select(2, require "report.members".stuck_learner(f)))[1])
 		local step = evict.decider(policy(), learner)(f)
 		assert.equal("remove", step.action)
 		assert(gate.check(f, step))

@@ -77,10 +77,10 @@ static bool token_permits_return(const struct view *v, struct why *why)
 	    "changed, so this node neither changes that cluster nor bootstraps",
 	    v->u);
 	rule_advise(why, "If this node is meant for another cluster, stop the service, and ");
-	rule_append(why,
-	    "move the state directory %s away. Otherwise set the former `etcd.token`, or make the "
-	    "policy key `discover` list a running member",
-	    v->state_dir ? v->state_dir : "(`state_dir`)");
+	rule_append(
+	    why, "move the state directory %s away", v->state_dir ? v->state_dir : "(`state_dir`)");
+	rule_advise(why, "Otherwise set the former `etcd.token`, or make the policy key `discover` "
+			 "list a running member");
 	return false;
 }
 
@@ -108,9 +108,9 @@ static bool refuse_remembered(const struct view *v, struct why *why)
 	rule_append(why, "discovery finds none of its working members");
 	rule_advise(why,
 	    "If this node is a copy, or is meant for another cluster, stop the service, "
-	    "and move both `member` and the state directory (`state_dir`) away. "
-	    "Otherwise make the policy key `discover` list a running member, or pass "
-	    "`--override foreign-cluster`");
+	    "and move both `member` and the state directory (`state_dir`) away");
+	rule_advise(why, "Otherwise make the policy key `discover` list a running member, or pass "
+			 "`--override foreign-cluster`");
 	return false;
 }
 
@@ -160,7 +160,7 @@ bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why
 		if (id)
 			rule_append(why, " %s", id);
 	}
-	rule_append(why,
-	    ". To join it instead, set its `etcd.token`, or pass `--override foreign-cluster`");
+	rule_advise(
+	    why, "To join it instead, set its `etcd.token`, or pass `--override foreign-cluster`");
 	return false;
 }

@@ -338,7 +338,19 @@ static int gate_check(lua_State *L)
 	return 1;
 }
 
-/* gate.previous_cluster(facts) -> {evidence, advice} | nil */
+static void push_steps(lua_State *L, const struct why *why)
+{
+	lua_createtable(L, (int)why->nsteps, 0);
+	for (size_t i = 0; i < why->nsteps; i++) {
+		size_t end =
+		    i + 1 < why->nsteps ? why->steps[i + 1] - strlen(". ") : strlen(why->text);
+
+		lua_pushlstring(L, why->text + why->steps[i], end - why->steps[i]);
+		lua_rawseti(L, -2, (lua_Integer)i + 1);
+	}
+}
+
+/* gate.previous_cluster(facts) -> {evidence, advice, steps} | nil */
 static int gate_previous_cluster(lua_State *L)
 {
 	const struct view v = view_read(L);
@@ -349,9 +361,11 @@ static int gate_previous_cluster(lua_State *L)
 		return 1;
 	}
 	rule_remedy(&v, &advice);
-	lua_createtable(L, 0, 2);
+	lua_createtable(L, 0, 3);
 	put_string(L, "evidence", evidence.text);
 	put_string(L, "advice", advice.text);
+	push_steps(L, &advice);
+	lua_setfield(L, -2, "steps");
 	return 1;
 }
 
@@ -365,7 +379,7 @@ static int gate_restore_blocked(lua_State *L)
 	return 1;
 }
 
-/* gate.foreign_cluster(facts) -> message, its fault, its advice | nil */
+/* gate.foreign_cluster(facts) -> message, its fault, its advice, the steps of that | nil */
 static int gate_foreign_cluster(lua_State *L)
 {
 	const struct view v = view_read(L);
@@ -373,11 +387,12 @@ static int gate_foreign_cluster(lua_State *L)
 
 	lua_pushstring(
 	    L, rule_foreign_cluster(&v, &(struct plan){ .action = ADD }, &why) ? NULL : why.text);
-	if (!why.fault)
+	if (!why.nsteps)
 		return 1;
-	lua_pushlstring(L, why.text, why.fault);
-	lua_pushstring(L, why.text + why.fault + strlen(". "));
-	return 3;
+	lua_pushlstring(L, why.text, why.steps[0] - strlen(". "));
+	lua_pushstring(L, why.text + why.steps[0]);
+	push_steps(L, &why);
+	return 4;
 }
 
 /* gate.successor(facts) -> cluster ID | nil, whether it has had quorum, whether the local etcd may

@@ -51,16 +51,15 @@ void rule_remedy(const struct view *v, struct why *why)
 	const char *command =
 	    v->restore_command ? v->restore_command : "etcd-bootstrap restore POLICY latest";
 
-	if (v->backups.unknown)
-		rule_append(why, "repair access to the backup store first. ");
+	rule_advise(why, v->backups.unknown ? "repair access to the backup store first. To" : "to");
 	rule_append(why,
-	    "%s restore the data, use `%s`. Under `supervise`, start the service on all nodes and "
+	    " restore the data, use `%s`. Under `supervise`, start the service on all nodes and "
 	    "run `%s --cluster --yes` on one. Otherwise stop the service on "
 	    "all nodes and run the first command on each. That loses every write after the "
 	    "backup, and stopped or unreachable nodes are not compared with it: first run "
-	    "`diagnose` on each. To start empty instead, pass "
-	    "`--override previous-cluster`",
-	    v->backups.unknown ? "To" : "to", command, command);
+	    "`diagnose` on each",
+	    command, command);
+	rule_advise(why, "To start empty instead, pass `--override previous-cluster`");
 }
 
 bool rule_previous_cluster(const struct view *v, const struct plan *p, struct why *why)

@@ -38,7 +38,8 @@ struct plan {
 struct why {
 	char text[4096]; /* a sentence: what was seen, and what to do next */
 	bool standalone; /* it also says what cannot be done */
-	size_t fault;    /* the length of the part before rule_advise, or 0 */
+	size_t steps[4]; /* where each step of the advice begins in the text */
+	size_t nsteps;
 };
 
 /* The rules.  Each is a pure function of view
@@ -75,7 +76,7 @@ bool rule_superseded(const struct view *v, const struct plan *p, struct why *why
 bool rule_no(struct why *why, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* Likewise, for a sentence that says what cannot be done. */
 bool rule_cannot(struct why *why, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* Ends the statement of the fault, and begins the advice as a new sentence. */
+/* Begins the next step of the advice as a new sentence.  What precedes the first is the fault. */
 void rule_advise(struct why *why, const char *advice);
 void rule_append(struct why *why, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 

@@ -15,6 +15,7 @@ bool rule_no(struct why *why, const char *fmt, ...)
 	vfit(why->text, sizeof why->text, fmt, ap);
 	va_end(ap);
 	why->standalone = false;
+	why->nsteps = 0;
 	return false;
 }
 
@@ -26,15 +27,18 @@ bool rule_cannot(struct why *why, const char *fmt, ...)
 	vfit(why->text, sizeof why->text, fmt, ap);
 	va_end(ap);
 	why->standalone = true;
+	why->nsteps = 0;
 	return false;
 }
 
 void rule_advise(struct why *why, const char *advice)
 {
-	size_t fault = strlen(why->text);
+	const char *separator = why->text[0] ? ". " : "";
+	size_t start = strlen(why->text) + strlen(separator);
 
-	rule_append(why, ". %s", advice);
-	why->fault = strlen(why->text) > fault + 2 ? fault : 0;
+	rule_append(why, "%s%s", separator, advice);
+	if (strlen(why->text) > start && why->nsteps < sizeof why->steps / sizeof *why->steps)
+		why->steps[why->nsteps++] = start;
 }
 
 void rule_append(struct why *why, const char *fmt, ...)

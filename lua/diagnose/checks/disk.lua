@@ -159,8 +159,11 @@ local function judge_write(volume, view)
 	view.fail("disk-write", path, volume.error)
 	if volume.code == "timeout" then
 		view.blame { stage = "node", detail = ("the disk of %s is stalled or very slow: %s"):format(path, volume.error),
-			advice = ("if a snapshot or a backup tool has left it frozen, run `fsfreeze --unfreeze %s`. Otherwise check the "
-				.. "volume's I/O limits and load, and the kernel log (dmesg)"):format(shell.word(volume.mount)) }
+			advice = {
+				("if a snapshot or a backup tool has left it frozen, run `fsfreeze --unfreeze %s`")
+					:format(shell.word(volume.mount)),
+				"Otherwise check the volume's I/O limits and load, and the kernel log (dmesg)",
+			} }
 	elseif host.full ~= path then
 		view.blame { stage = "node", detail = volume.error,
 			advice = ("check the free space and quotas of the volume at %s, and the kernel log (dmesg) for its errors")

@@ -160,8 +160,8 @@ function ports.judge(measured, view)
 	local lost = tables.filter(measured, function(port) return port.foreign and port.own and port.listens end)[1]
 	if lost then
 		view.blame { stage = "node", replaces = { "address-not-local" },
-			advice = "bring the interface up, or give it that address again. If the node has a new address for good, correct "
-				.. "the policy key `discover` on every node, and restart the service here",
+			advice = { "bring the interface up, or give it that address again", "If the node has a new address for good, "
+				.. "correct the policy key `discover` on every node, and restart the service here" },
 			detail = ("etcd listens at %s, but no active network interface has that address"):format(lost.url) }
 	end
 end

@@ -8,6 +8,7 @@ local causes = require "report.causes"
 local plan = require "sdk.plan"
 local shell = require "util.shell"
 local sockets = require "util.sockets"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 ---@class ServiceMeasurement
@@ -78,14 +79,14 @@ local function blame_stopped_unit(unit, view)
 	if unit.state == "masked" then
 		view.blame { stage = starts and "service" or "latent", replaces = starts and STOPPED or nil,
 			detail = ("the unit %s is masked, so it cannot start"):format(unit.name),
-			advice = table.concat({ ("run `systemctl unmask %s`%s"):format(name, starts and ", and start the service" or ""),
-				advice.hidden_data(view.facts) }, ". ") }
+			advice = step_list.of(("run `systemctl unmask %s`%s"):format(name, starts and ", and start the service" or ""),
+				advice.hidden_data(view.facts)) }
 	elseif unit.state == "inactive" and starts and not view.facts.host.hand_over then
 		view.blame { stage = "service", replaces = STOPPED,
 			detail = ("the unit %s is stopped%s"):format(unit.name, unit.disabled and " and disabled" or ""),
-			advice = table.concat({
+			advice = step_list.of(
 				("start the service with `systemctl %s %s`"):format(unit.disabled and "enable --now" or "start", name),
-				advice.hidden_data(view.facts) }, ". ") }
+				advice.hidden_data(view.facts)) }
 	end
 end
 
@@ -112,8 +113,10 @@ end
 -- The supervisor has other rights, mounts and variables than this command, and only its view decides whether etcd
 -- starts. Beside a running etcd, its not-ready only repeats what the probes show.
 local function adopt(view, theirs)
+	local steps = attribution.steps_of(theirs)
+	if steps[1] then steps[#steps] = attribution.without_referral(steps[#steps]) end
 	local cause = { stage = "reported", detail = "the supervisor reports: " .. theirs.detail,
-		advice = attribution.without_referral(theirs.advice) }
+		advice = theirs.advice and steps, steps = theirs.steps }
 	if theirs.cause == "not-ready" and not view.running then
 		if tables.find(view.problems, "cause", "etcd-down") or tables.find(view.problems, "detail", theirs.detail) then
 			return

@@ -12,6 +12,10 @@ local function capitalized(text)
 	return (text:gsub("^%l", string.upper))
 end
 
+local function sentences(steps)
+	return capitalized(table.concat(steps, ". "))
+end
+
 local function discovery_failed(f)
 	return plan.wait("discovery failed: " .. (f.inventory_why or "the provider gave no reason"),
 		{ cause = "discovery-failed" })
@@ -92,7 +96,7 @@ function bootstrap.only_learners(f)
 		if probe.verdict == "learner" then
 			local id = plan.hex(probe.cluster_id)
 			return plan.wait(("a learner of cluster %s responds, but no voter does, so this node cannot join; start etcd on "
-				.. "the voting members"):format(id), { advice = ("start etcd on the voters of cluster %s"):format(id) })
+				.. "the voting members"):format(id), { advice = { ("start etcd on the voters of cluster %s"):format(id) } })
 		end
 	end
 end
@@ -152,7 +156,7 @@ function bootstrap.no_quorum(f)
 	for _, cluster in ipairs(f.clusters) do
 		if not cluster.quorum and not failed_probes(f, cluster.id)[1] and not may_follow(f, cluster) then
 			local reason, advice = describe_outage(f, cluster)
-			return plan.wait(reason, { waiting_for = plan.waiting_for(f), advice = advice, cause = "no-quorum" })
+			return plan.wait(reason, { waiting_for = plan.waiting_for(f), advice = { advice }, cause = "no-quorum" })
 		end
 	end
 end
@@ -167,7 +171,7 @@ function bootstrap.probe_errors(f)
 	local kind = kinds[name]
 	return plan.wait(("cannot tell whether a cluster exists: probing etcd on %s failed with %s; check %s"):format(name,
 		kind.cause, kind.check), { waiting_for = failed, exit = 4,
-			advice = ("check %s used to reach %s"):format(kind.check, name) })
+			advice = { ("check %s used to reach %s"):format(kind.check, name) } })
 end
 
 ---Waits if etcd.data_dir seems to name the wrong directory.
@@ -178,7 +182,7 @@ function bootstrap.data_elsewhere(f)
 	if not other then return nil end
 	local advice = ("set the policy key etcd.data_dir to %s, or move that data away"):format(other)
 	return plan.wait(("cannot bootstrap: the data directory %s is empty, but %s holds etcd data; %s"):format(
-		f.data_dir.path, other, advice), { advice = advice })
+		f.data_dir.path, other, advice), { advice = { advice } })
 end
 
 ---Waits if the marker records a cluster that had quorum, or cannot be read.
@@ -190,7 +194,7 @@ function bootstrap.marker(f)
 		-- The error of a custom store may not say what failed.
 		local prefix = f.marker_named and "not bootstrapping: " or "cannot read the bootstrap marker: "
 		return plan.wait(prefix .. f.marker_unknown,
-			{ advice = "check that this node can read the bootstrap marker, at the location in the policy key marker" })
+			{ advice = { "check that this node can read the bootstrap marker, at the location in the policy key marker" } })
 	end
 	if not f.marker or not f.marker.confirmed or restarts and not f.journal.clusters[1] then return nil end
 	for _, id in ipairs(restarts and f.journal.clusters or {}) do
@@ -198,21 +202,23 @@ function bootstrap.marker(f)
 	end
 	local names = {}
 	for i, member in ipairs(f.marker.list) do names[i] = member.name end
-	local advice = "start the cluster's members or restore a backup. To discard that cluster instead, remove the marker "
-		.. "(see the policy key `marker`)"
+	local advice = { "start the cluster's members or restore a backup",
+		"To discard that cluster instead, remove the marker (see the policy key `marker`)" }
 	if restarts then
-		advice = "this node has no record of that cluster, and cannot check its data (etcd.data_dir = false). Start that "
-			.. "cluster's members, or restore a backup if their data is lost. If this node is one of them, as when a template "
-			.. "omits the cluster token, remove the marker; this node then restarts its member"
+		advice = { "this node has no record of that cluster, and cannot check its data (etcd.data_dir = false). Start that "
+			.. "cluster's members, or restore a backup if their data is lost",
+			"If this node is one of them, as when a template omits the cluster token, remove the marker; this node then "
+				.. "restarts its member" }
 	elseif f.data_dir.state == "hidden" then
-		advice = "if a member's data volume has moved to this node, set the policy key etcd.data_dir to that directory for "
-			.. "one start. Otherwise " .. advice
+		advice = { "if a member's data volume has moved to this node, set the policy key etcd.data_dir to that directory for "
+			.. "one start", "Otherwise " .. advice[1], advice[2] }
 	elseif f.previous_cluster and not f.rebootstrap then
-		advice = ("other signs of earlier data: %s. %s. An empty cluster also requires removing the bootstrap "
-			.. "marker"):format(f.previous_cluster.evidence, capitalized(f.previous_cluster.advice))
+		advice = plan.steps(f.previous_cluster)
+		advice[1] = ("other signs of earlier data: %s. %s"):format(f.previous_cluster.evidence, capitalized(advice[1]))
+		advice[#advice] = advice[#advice] .. ". An empty cluster also requires removing the bootstrap marker"
 	end
 	return plan.wait(("the bootstrap marker records that cluster %s previously ran on %s. %s"):format(
-		plan.hex(f.marker.cluster_id), table.concat(names, ", "), capitalized(advice)), { advice = advice })
+		plan.hex(f.marker.cluster_id), table.concat(names, ", "), sentences(advice)), { advice = advice })
 end
 
 -- Returns a `wait` plan if an instance's state or address keeps it from being an initial member.
@@ -234,29 +240,29 @@ local function wait_for_instances(f)
 	if unstable[1] then
 		return plan.wait("cannot bootstrap while an instance is leaving service or in an unknown state; waiting until that "
 			.. "instance is in service or terminated", { waiting_for = unstable,
-				advice = ("check the state of %s at the provider"):format(plan.names(unstable)) })
+				advice = { ("check the state of %s at the provider"):format(plan.names(unstable)) } })
 	elseif f.founding then
 		return nil
 	elseif unaddressed[1] then
 		return plan.wait("waiting to bootstrap: an instance has no address yet, and every initial member needs one",
-			{ waiting_for = unaddressed, advice = ("check the addresses of %s at the provider, and the policy key "
-				.. "etcd.address"):format(plan.names(unaddressed)) })
+			{ waiting_for = unaddressed, advice = { ("check the addresses of %s at the provider, and the policy key "
+				.. "etcd.address"):format(plan.names(unaddressed)) } })
 	end
 	local own = facts.instance(f, f.inventory.self)
 	local state = own and (own.state == "dead" and "terminated" or own.state) or "missing"
 	local advice = ("check instance %s at the provider"):format(f.inventory.self)
 	return plan.wait(("cannot bootstrap: the provider reports this instance as %s, but an initial member must be running; "
-		.. "%s"):format(state, advice), { advice = advice })
+		.. "%s"):format(state, advice), { advice = { advice } })
 end
 
 -- The members that a scale-down has left behind could still form the old cluster.
 local function wait_for_volumes(f)
 	local volumes = f.inventory.former_volumes
 	if not volumes or not volumes[1] or f.rebootstrap then return nil end
-	local advice = ("raise %s until their instances run again. If their data is not needed, delete those volumes instead")
-		:format(f.inventory.size_setting or "the desired size")
+	local advice = { ("raise %s until their instances run again"):format(f.inventory.size_setting or "the desired size"),
+		"If their data is not needed, delete those volumes instead" }
 	return plan.wait(("not bootstrapping, because volumes of instances that were scaled away may hold a cluster's data: "
-		.. "%s; %s"):format(table.concat(volumes, ", "), advice), { advice = advice, warn = true })
+		.. "%s; %s"):format(table.concat(volumes, ", "), table.concat(advice, ". ")), { advice = advice, warn = true })
 end
 
 -- Returns a `wait` plan unless the inventory is complete, has the desired size and has settled.
@@ -266,7 +272,7 @@ local function wait_for_inventory(f)
 	if not inventory.complete then
 		return plan.wait(("cannot bootstrap until the provider's instance list is known to be complete: %s"):format(
 			inventory.why or "the policy's discover function did not return `complete = true`"),
-			{ advice = "if this persists, fix what keeps the provider from listing every instance" })
+			{ advice = { "if this persists, fix what keeps the provider from listing every instance" } })
 	end
 	if not f.desired then
 		return plan.wait "cannot bootstrap: the desired cluster size is unknown; set the policy key size"
@@ -279,8 +285,8 @@ local function wait_for_inventory(f)
 	end
 	if not facts.settled(f) then
 		return plan.wait(("waiting to bootstrap: the instance list must stay unchanged for %g s"):format(inventory.lag),
-			{ advice = "start etcd-bootstrap on every node, if it is not running; it retries until the provider's instance "
-				.. "list stops changing" })
+			{ advice = { "start etcd-bootstrap on every node, if it is not running; it retries until the provider's instance "
+				.. "list stops changing" } })
 	end
 end
 
@@ -326,7 +332,7 @@ local function wait_for_release(f)
 		plan.names(waiting), capitalized(advice))
 		or "the instance list changed during the bootstrap; waiting until no other node can still bootstrap with the "
 			.. "previous list"
-	return plan.wait(reason, { waiting_for = waiting, advice = advice })
+	return plan.wait(reason, { waiting_for = waiting, advice = { advice } })
 end
 
 -- Returns a `wait` plan until every node has reached a stage of the roll call.
@@ -341,11 +347,11 @@ local function next_step(f)
 	local current = has_claim and held.cluster_id == f.founding.cluster_id
 	if f.found == "refused" then return without_roll_call(f, current) end
 	if f.data_dir.state == "hidden" then
-		local advice = "set the policy key `etcd.data_dir` to etcd's data directory. If etcd-bootstrap cannot see that "
+		local advice = { "set the policy key `etcd.data_dir` to etcd's data directory", "If etcd-bootstrap cannot see that "
 			.. 'directory, set `found = "refused"` and a `marker` store, which records the bootstrap on shared storage. '
-			.. "Do not set `found` if the cluster already exists: start etcd by hand on one member, and the others follow"
+			.. "Do not set `found` if the cluster already exists: start etcd by hand on one member, and the others follow" }
 		return plan.wait("cannot bootstrap: with etcd.data_dir = false, this node cannot confirm that it has no data. "
-			.. capitalized(advice), { advice = advice })
+			.. sentences(advice), { advice = advice })
 	end
 	if current then
 		return wait_for_stage(f, "ready", "waiting to bootstrap: %d of %d nodes ready to start etcd")
@@ -404,12 +410,12 @@ function bootstrap.new_cluster(f)
 	-- The safety gate will refuse this bootstrap.  Say so now, rather than once every node is up.
 	local previous = not f.rebootstrap and not f.restore and f.previous_cluster
 	if previous then
-		step.advice = "start any member that still has its data. " .. capitalized(previous.advice)
+		local remedy = plan.steps(previous)
+		plan.advise(step, { "start any member that still has its data", capitalized(remedy[1]), table.unpack(remedy, 2) })
 		step.reason = ("%s. Signs of an earlier cluster also block the bootstrap: %s. %s"):format(step.reason,
 			previous.evidence, capitalized(step.advice))
 	end
-	step.advice = step.advice or default_advice(f, step.waiting_for)
-	return step
+	return step.advice and step or plan.advise(step, { default_advice(f, step.waiting_for) })
 end
 
 return bootstrap

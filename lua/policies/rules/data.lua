@@ -21,8 +21,8 @@ function data.running(f)
 		return plan.of("fail", ("etcd is running on this node, but its data directory is empty (%s). If the data was "
 			.. "deleted, take a backup now, before etcd exits. Otherwise correct the policy key etcd.data_dir")
 			:format(dir.path), {
-				advice = "check the policy key etcd.data_dir; if the data was deleted, take a backup now, then restart one node at "
-					.. "a time",
+				advice = { "check the policy key etcd.data_dir; if the data was deleted, take a backup now, then restart one node "
+					.. "at a time" },
 			})
 	end
 	local same = dir.state == "member"
@@ -38,7 +38,7 @@ function data.running(f)
 	local advice = dir.state == "damaged" and not dir.misconfigured and "take a backup before you stop that etcd"
 		or "stop the running etcd, or set the policy key etcd.data_dir to the directory that it uses"
 	return plan.of("fail", ("the etcd running on this node does not match the data in %s%s"):format(
-		dir.path or "etcd.data_dir", dir.why ~= "" and ": " .. dir.why or "; " .. advice), { advice = advice })
+		dir.path or "etcd.data_dir", dir.why ~= "" and ": " .. dir.why or "; " .. advice), { advice = { advice } })
 end
 
 ---Waits for another process to release the database.  A second etcd would block on the lock forever.
@@ -51,26 +51,27 @@ function data.locked(f)
 	for _, probe in pairs(f.probes) do own = probe.peer_url == f.me.peer_urls[1] and probe or own end
 	if own.code == "tls" or own.peer_tls or own.client_tls then
 		return plan.wait("etcd appears to be running on this node, but TLS connections to it fail",
-			{ advice = "leave etcd running, and correct the certificates or the TLS settings: " .. own.why })
+			{ advice = { "leave etcd running, and correct the certificates or the TLS settings: " .. own.why } })
 	end
 	local likely = own.verdict == "refused" and "is still starting, or that listens only on other addresses, as a "
 		.. "distribution's etcd.service does on localhost (`ss -ltnp`)" or "is still starting, or is overloaded or hung"
 	return plan.wait(("another process has locked %s, and no etcd responds at %s. Waiting for the lock; if this persists, "
 		.. "find the process with `fuser`"):format(database, f.me.peer_urls[1] or "this node's ports"),
-		{ advice = ("find the process that has %s open (fuser, lslocks). It is probably an etcd that %s")
-			:format(database, likely) })
+		{ advice = { ("find the process that has %s open (fuser, lslocks). It is probably an etcd that %s")
+			:format(database, likely) } })
 end
 
 local function damage_advice(f)
 	local dir, damaged = f.data_dir, f.damaged or {}
 	if damaged.rejoin then
-		return ("this node's cluster was replaced. To move the damaged data aside and join, run `%s`"):format(damaged.rejoin)
+		return { ("this node's cluster was replaced. To move the damaged data aside and join, run `%s`")
+			:format(damaged.rejoin) }
 	end
 	local first = "first rule out a wrong etcd.data_dir or an unmounted volume. Then "
-	if facts.split_brain(f) then return "leave the data in place until only one cluster has quorum" end
+	if facts.split_brain(f) then return { "leave the data in place until only one cluster has quorum" } end
 	if not f.cluster then
-		return first .. "leave the data in place until the other members have quorum again. If they cannot regain it, "
-			.. "run `etcd-bootstrap recover` on another member or restore a backup"
+		return { first .. "leave the data in place until the other members have quorum again",
+			"If they cannot regain it, run `etcd-bootstrap recover` on another member or restore a backup" }
 	end
 	local repairable = not dir.misconfigured
 	if (damaged.cluster_id or f.cluster.id) ~= f.cluster.id then
@@ -79,8 +80,8 @@ local function damage_advice(f)
 			.. "the two to keep. Only if that is the running one, "):format(plan.hex(damaged.cluster_id),
 			plan.hex(f.cluster.id))
 	end
-	return ("%s%smove %s/member away (do not delete it), along with any separate WAL directory, so that this node rejoins")
-		:format(first, repairable and "run `etcd-bootstrap repair`, or " or "", dir.path)
+	return { ("%s%smove %s/member away (do not delete it), along with any separate WAL directory, so that this node "
+		.. "rejoins"):format(first, repairable and "run `etcd-bootstrap repair`, or " or "", dir.path) }
 end
 
 ---Leaves damaged data to an operator.
@@ -99,7 +100,7 @@ local function follow_address(f, member)
 		table.concat(f.me.peer_urls, ","))
 	if f.me.uncovered then
 		return plan.of("start", ("this node's new peer URL %s is not registered: %s"):format(
-			table.concat(f.me.peer_urls, ","), f.me.uncovered), { warn = true, advice = f.me.uncovered })
+			table.concat(f.me.peer_urls, ","), f.me.uncovered), { warn = true, advice = { f.me.uncovered } })
 	elseif member.learner and not facts.last_attempt(f, "remove", member.id) then
 		-- Some etcd versions turn a learner into a voter when it is updated.
 		return plan.of("remove", ("%s; removing this learner to add it again with the new URL"):format(change),
@@ -155,19 +156,19 @@ function data.other_cluster(f)
 	local has_run, restore = contains(f.journal.clusters, dir.cluster_id), f.unfinished_restore
 	if restore and restore.here then
 		return plan.of(has_run and "start" or "fail", ("%s; %s"):format(restore.detail, restore.advice),
-			{ warn = true, advice = restore.advice })
+			{ warn = true, advice = plan.steps(restore) })
 	end
 	local advice = plan.rejoin_advice(dir, cluster.id, f)
 	if has_run then -- a stray cluster must not keep the real one down while that reboots
 		return plan.of("start", ("possible split brain: this node is a member of cluster %s, but cluster %s has quorum; "
 			.. "starting etcd anyway. Find out which cluster the clients use, and stop the other one"):format(own, live),
-			{ warn = true, advice = advice })
+			{ warn = true, advice = { advice } })
 	end
 	if not contains((f.ancestry or {})[dir.cluster_id], cluster.id) then
 		advice = ("mount the right volume, or move %s/member away and restart the service"):format(dir.path)
 	end
 	return plan.of("fail", ("the data in %s belongs to cluster %s, but the running cluster is %s; %s"):format(dir.path,
-		own, live, advice), { advice = advice })
+		own, live, advice), { advice = { advice } })
 end
 
 ---Moves the data of a bootstrap or a join aside if that can never reach quorum.  Such data holds no writes.
@@ -213,7 +214,7 @@ function data.intact(f)
 		local advice = ("if this disk is a copy, move %s/member away, and the state directory (`state_dir`) too; "
 			.. "otherwise start another member, or repair the network"):format(dir.path)
 		return plan.wait(("member %s may still be running at %s, and no member responds to show that it has stopped")
-			:format(plan.hex(dir.member_id), f.twin), { advice = advice })
+			:format(plan.hex(dir.member_id), f.twin), { advice = { advice } })
 	end
 	return plan.of("start", identity(dir) .. "; starting without confirmation from other members")
 end
@@ -224,10 +225,10 @@ end
 function data.unreadable(f)
 	if f.data_dir.state ~= "unknown" then return nil end
 	local advice = f.data_dir.advice
-	if advice then return plan.wait(("%s. %s"):format(f.data_dir.why, advice), { advice = advice }) end
+	if advice then return plan.wait(("%s. %s"):format(f.data_dir.why, advice), { advice = plan.steps(f.data_dir) }) end
 	return plan.wait("cannot read the data directory: " .. f.data_dir.why,
-		{ advice = ("Check that the data directory %s is mounted and readable by the service's user")
-			:format(f.data_dir.path) })
+		{ advice = { ("Check that the data directory %s is mounted and readable by the service's user")
+			:format(f.data_dir.path) } })
 end
 
 return data

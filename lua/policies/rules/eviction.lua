@@ -82,14 +82,14 @@ end
 
 -- With etcd.data_dir = false, a waiting node cannot show that it is empty, so it stays unmatched.
 local function manual_eviction(f, member)
-	if f.data_dir.state ~= "hidden" then return "" end
-	return (". If etcd-bootstrap is already waiting there, run `etcd-bootstrap evict --member %s --override "
+	if f.data_dir.state ~= "hidden" then return nil end
+	return ("If etcd-bootstrap is already waiting there, run `etcd-bootstrap evict --member %s --override "
 		.. "not-proven-dead` on a healthy voter"):format(plan.hex(member.id))
 end
 
 local function advise_start(f, member, unmatched)
-	return ("start etcd-bootstrap on %s; %s is removed only once it is known not to run there%s"):format(
-		plan.names(unmatched), plan.who(member), manual_eviction(f, member))
+	return { ("start etcd-bootstrap on %s; %s is removed only once it is known not to run there"):format(
+		plan.names(unmatched), plan.who(member)), manual_eviction(f, member) }
 end
 
 ---Removes one dead member, or waits for its grace period.  Returns nil if there is nothing to evict.
@@ -108,12 +108,13 @@ function eviction.evict(f, settings)
 				local text = unmatched[1] and "%s; the member is kept at least until its grace period ends at %s UTC"
 					or "%s; the member will be removed when its grace period ends at %s UTC"
 				local advice = unmatched[1] and advise_start(f, member, unmatched)
-					or "no action needed: the member is removed after its grace period"
+					or { "no action needed: the member is removed after its grace period" }
 				not_due = not_due or plan.wait(text:format(reason, os.date("!%H:%M:%S", math.ceil(candidate.due))),
 					{ waiting_for = unmatched, advice = advice })
 			elseif unmatched[1] then
-				blocked = blocked or plan.wait(("%s, but the member may be running under another name on %s. To allow its removal, "
-					.. "start etcd-bootstrap there%s"):format(reason, plan.names(unmatched), manual_eviction(f, member)),
+				local text = ("%s, but the member may be running under another name on %s. To allow its removal, "
+					.. "start etcd-bootstrap there"):format(reason, plan.names(unmatched))
+				blocked = blocked or plan.wait(table.concat({ text, manual_eviction(f, member) }, ". "),
 					{ waiting_for = unmatched, advice = advise_start(f, member, unmatched) })
 			else
 				return plan.of("remove", reason, { member = member.id })

@@ -30,8 +30,8 @@ function join.leaving(f)
 	if not instance or instance.state ~= "leaving" then return nil end
 	local reason = instance.why and ("not joining the cluster: this instance %s"):format(instance.why)
 		or "not joining the cluster: the provider is taking this instance out of service"
-	return plan.wait(reason, { advice = "no action needed if this instance is meant to go out of service; otherwise "
-		.. "correct its state, group or tags at the provider" })
+	return plan.wait(reason, { advice = { "no action needed if this instance is meant to go out of service; otherwise "
+		.. "correct its state, group or tags at the provider" } })
 end
 
 ---Waits if a member that was added at the same time has a lower ID.  A new etcd 3.4 opens its peer port, and serves it
@@ -100,7 +100,7 @@ local function start_unverified(f, member, cluster_id)
 	local remark = advice or lost
 	return plan.of("start", ("this node is member %s of cluster %s; starting etcd although its data cannot be verified, "
 		.. "because the policy sets etcd.data_dir = false%s"):format(plan.hex(member.id), plan.hex(cluster_id),
-		remark and ". " .. remark or ""), { warn = member.started or advice ~= nil, advice = advice })
+		remark and ". " .. remark or ""), { warn = member.started or advice ~= nil, advice = { advice } })
 end
 
 -- Adds to a plan why this node does not start as its predecessor's member.
@@ -159,7 +159,7 @@ local function evict_predecessor(f, settings, member)
 	if step then return step end
 	local remedy = why and member.name ~= f.me.name and GIVE_UP or advise_override(f, member)
 	return plan.wait("the member is not removed, because " .. (why or "the policy does not evict it"),
-		{ advice = dead and advise_eviction(member) or "if that member and its data are gone for good, " .. remedy })
+		{ advice = { dead and advise_eviction(member) or "if that member and its data are gone for good, " .. remedy } })
 end
 
 ---Removes this node's old member entry.  A member that lost its data must not vote under the same ID again.
@@ -177,7 +177,7 @@ function join.replace_self(f, settings)
 	if member.name == f.me.name and facts.responds(f, member) then
 		local advice = "set the policy key etcd.name so that each node has a unique name"
 		return plan.wait(("cannot join: member %s is running on another node%s under this node's name; %s"):format(who,
-			member.peer_urls[1] and (", at %s,"):format(member.peer_urls[1]) or "", advice), { advice = advice })
+			member.peer_urls[1] and (", at %s,"):format(member.peer_urls[1]) or "", advice), { advice = { advice } })
 	end
 	if f.data_dir.state == "hidden" then
 		local add = facts.last_attempt(f, "add", member.id)
@@ -189,18 +189,18 @@ function join.replace_self(f, settings)
 	if not cluster.strong then
 		return plan.wait(("cannot replace this node's old member entry, %s, until a majority of the voters of cluster %s "
 			.. "respond; etcd-bootstrap status shows which are unreachable"):format(who, plan.hex(cluster.id)),
-			{ advice = ("bring back the unreachable voters of cluster %s: start etcd on their nodes, or repair the "
-				.. "network"):format(plan.hex(cluster.id)) })
+			{ advice = { ("bring back the unreachable voters of cluster %s: start etcd on their nodes, or repair the "
+				.. "network"):format(plan.hex(cluster.id)) } })
 	end
 	local why, waiting_for = other_owner(f, member)
 	if why then
 		local hint = ("%s is gone for good, %s"):format(member.name, GIVE_UP)
 		return plan.wait(("cannot join: member %s already has this node's address. That member is not removed because %s. "
-			.. "If %s"):format(who, why, hint), { waiting_for = waiting_for, advice = "if " .. hint })
+			.. "If %s"):format(who, why, hint), { waiting_for = waiting_for, advice = { "if " .. hint } })
 	end
 	local advice = f.data_dir.state == "hidden" and STALE_DATA or nil
 	return plan.of("remove", ("this node has no data for %s; removing that member entry to rejoin%s"):format(who,
-		advice and ". " .. advice or ""), { member = member.id, own = true, advice = advice })
+		advice and ". " .. advice or ""), { member = member.id, own = true, advice = { advice } })
 end
 
 local function is_dead(f, member)
@@ -218,19 +218,20 @@ local function unhealthy_voters(f)
 			advice = advice or eviction
 		end
 	end
-	return list, advice or list[1] and ("repair or terminate %s; an unhealthy member is not replaced "
-		.. "while its instance exists"):format(plan.names(list))
+	return list, list[1] and { advice or ("repair or terminate %s; an unhealthy member is not replaced "
+		.. "while its instance exists"):format(plan.names(list)) }
 end
 
 -- Returns a member that is still joining, and advice.
 local function pending_member(f)
 	for _, member in ipairs(f.cluster.members) do
 		if (member.learner or not member.started) and is_dead(f, member) then
-			return member, advise_eviction(member)
+			return member, { advise_eviction(member) }
 		elseif member.learner and member.started then
-			return member, ("run etcd-bootstrap finish on the node of %s to promote that learner"):format(plan.who(member))
+			return member, { ("run etcd-bootstrap finish on the node of %s to promote that learner"):format(plan.who(member)) }
 		elseif not member.started then
-			return member, ("check why %s does not start. If its node is lost for good, %s"):format(plan.who(member), GIVE_UP)
+			return member, { ("check why %s does not start"):format(plan.who(member)),
+				"If its node is lost for good, " .. GIVE_UP }
 		end
 	end
 end
@@ -247,21 +248,21 @@ local function wait_to_add(f, id, voters, extra)
 		local advice = "set the policy key etcd.address to an address type that the provider reports for this instance"
 		local cause = f.inventory and advice or "discovery failed: " .. (f.inventory_why or "the provider gave no reason")
 		return plan.wait(("cannot join cluster %s: this node's address is unknown; %s"):format(id, cause),
-			{ advice = f.inventory and advice, cause = not f.inventory and "discovery-failed" or nil })
+			{ advice = f.inventory and { advice }, cause = not f.inventory and "discovery-failed" or nil })
 	elseif not f.desired and not f.inventory then
 		return plan.wait(("the desired cluster size is unknown because discovery failed: %s"):format(
 			f.inventory_why or "the provider gave no reason"), { cause = "discovery-failed" })
 	elseif not f.desired then
 		return plan.wait(("cannot join cluster %s: the desired cluster size is unknown; set the policy key size"):format(id),
-			{ advice = "set the policy key size, or the desired capacity at the provider" })
+			{ advice = { "set the policy key size, or the desired capacity at the provider" } })
 	end
 	local unhealthy, repair = unhealthy_voters(f)
 	local pending, finish = pending_member(f)
 	if voters >= f.desired and not extra then
 		return plan.wait(("cluster %s already has %s, and the desired size is %d; this node joins once a member is removed "
 			.. "or the desired size is raised"):format(id, plan.count(voters, "voter"), f.desired), { waiting_for = unhealthy,
-				advice = repair or finish or "to let this node join, raise the desired size, or run `etcd-bootstrap leave` on "
-					.. "another node" })
+				advice = repair or finish or { "to let this node join, raise the desired size, or run `etcd-bootstrap leave` on "
+					.. "another node" } })
 	elseif pending then
 		local reason = pending.started
 			and "%s was added to cluster %s and has not been promoted yet; members join one at a time, so this node waits"
@@ -274,7 +275,7 @@ local function wait_to_add(f, id, voters, extra)
 	local stale = facts.stale_urls(f)
 	if stale[voters] then -- a new etcd exits unless it reaches a member at its registered URL
 		return plan.wait(("cannot join cluster %s: %s"):format(id, stale[1].detail),
-			{ advice = stale[1].advice, cause = "peer-url-stale" })
+			{ advice = plan.steps(stale[1]), cause = "peer-url-stale" })
 	end
 end
 
@@ -296,7 +297,7 @@ function join.add(f)
 	if needs_learner and not has_learners then
 		local advice = "upgrade the cluster to etcd 3.4 or later"
 		return plan.wait(("cannot join cluster %s: it does not support learners, and adding a second voter directly would "
-			.. "break quorum; %s"):format(id, advice), { advice = advice })
+			.. "break quorum; %s"):format(id, advice), { advice = { advice } })
 	elseif needs_learner and not f.promoter then
 		reason = ("%s; joining as a learner to preserve quorum. After etcd starts, run `etcd-bootstrap finish` to promote "
 			.. "it"):format(reason)

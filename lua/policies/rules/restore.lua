@@ -44,10 +44,11 @@ function restore.from_backup(f)
 	if blocked then
 		-- The usual advice is `restore latest`, which would fail for the same reason.
 		local advice = f.restore.archive_failed
-			and "Fix the cause, or restore the last intact point: under `supervise` on one node, with `--cluster --yes`. "
-				.. "Otherwise stop the service on all nodes, and restore it on each"
-			or f.previous_cluster.advice:gsub("^%l", string.upper)
-		return plan.wait("cannot restore automatically: " .. blocked, { advice = ("%s. %s"):format(blocked, advice) })
+			and { "Fix the cause, or restore the last intact point: under `supervise` on one node, with `--cluster --yes`",
+				"Otherwise stop the service on all nodes, and restore it on each" }
+			or plan.steps(f.previous_cluster)
+		advice[1] = blocked .. ". " .. advice[1]:gsub("^%l", string.upper)
+		return plan.wait("cannot restore automatically: " .. blocked, { advice = advice })
 	end
 	local step = bootstrap.new_cluster(f)
 	if step.action == "new" then return install(f, "every node has verified the backup") end

@@ -5,6 +5,7 @@ local etcd = require "core.etcd"
 local former_list = require "reconcile.observe.former_list"
 local gate = require "core.gate"
 local lazy = require "util.lazy"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 local tokens = require "etcd.tokens"
 local gateway = lazy "etcd.gateway"
@@ -24,7 +25,8 @@ local partial_list = {}
 ---@field foreign string?  the refusal of the safety gate, if the cluster is a neighbour's or only remembered
 ---@field fault string?  the first part of that refusal
 ---@field advice string?  the rest
----@field doubt {detail: string, advice: string}?  nothing shows whether the cluster is this node's or a neighbour's
+---@field steps string[]?  the same as a list
+---@field doubt {detail: string, advice: string, steps: string[]}?  nothing shows whose cluster it is
 
 local DEFAULT_TOKEN = tokens.DEFAULT -- a node that joins through a seed has never needed a token
 
@@ -44,12 +46,14 @@ local function doubt(f, unlisted)
 	local through = table.concat(tables.filter(f.cluster.witnesses, function(key)
 		return clusters.instance(f.inventory, key)
 	end), ", ")
-	return {
+	return step_list.attach({
 		detail = ("cluster %s may be a neighbour's: this node's instance list lacks its running %s %s")
 			:format(etcd.hex(f.cluster.id), unlisted[2] and "voters" or "voter", table.concat(unlisted, ", ")),
-		advice = ("check the policy key `discover` for a wrong address or filter. If that cluster belongs to another "
-			.. "environment, take %s out of this node's list. Otherwise list all of its members"):format(through),
-	}
+	}, {
+		"check the policy key `discover` for a wrong address or filter",
+		("If that cluster belongs to another environment, take %s out of this node's list"):format(through),
+		"Otherwise list all of its members",
+	})
 end
 
 ---(waits) Sets `f.partial_list`. A cluster that does not let this node read its record counts as having none.
@@ -69,7 +73,8 @@ function partial_list.observe(run, f)
 		state_dir = run.state.dir }
 	local decided = f.unproven and f.inventory or not f.unproven and not transient
 	if decided and not run.overrides["foreign-cluster"] then
-		f.partial_list.foreign, f.partial_list.fault, f.partial_list.advice = gate.foreign_cluster(f)
+		local partial = f.partial_list
+		partial.foreign, partial.fault, partial.advice, partial.steps = gate.foreign_cluster(f)
 	end
 	local ours = own == recorded and token ~= DEFAULT_TOKEN or run.overrides["foreign-cluster"] or has_taken_part(f)
 		or f.partial_list.successor

@@ -10,6 +10,7 @@ local multihomed = require "reconcile.observe.multihomed"
 local neighbours = require "facts.neighbours"
 local partial_list = require "reconcile.observe.partial_list"
 local probes = require "reconcile.observe.probes"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 local task = require "core.task"
 
@@ -37,7 +38,8 @@ local function compare_tokens(run, f)
 	partial_list.observe(run, f)
 	local partial = f.partial_list
 	if not partial then return end
-	partial.doubt, partial.advice = nil, partial.foreign and "check the policy keys `discover` and `etcd.token`"
+	partial.doubt = nil
+	step_list.attach(partial, partial.foreign and "check the policy keys `discover` and `etcd.token`")
 end
 
 ---(waits) Reads the instance list, and returns the facts if it lacks this host. Otherwise, or if discovery fails, it

@@ -4,6 +4,7 @@ local alarms = require "report.alarms"
 local divergence = require "report.divergence"
 local health = require "report.health"
 local stale_urls = require "facts.stale_urls"
+local step_list = require "util.step_list"
 
 local data = {}
 
@@ -21,9 +22,10 @@ function data.detect(s, add)
 	if health.discards_writes(f) then
 		add("writes-discarded", "stop client writes: etcd reports healthy but discards them",
 			not f.cluster and "stop etcd on every node and run etcd-bootstrap recover"
-				or ("run etcd-bootstrap status on the other nodes too. If only this node discards writes, stop its etcd and "
-					.. "move %s/member away so that it rejoins. If several do, stop etcd on every node and run etcd-bootstrap "
-					.. "recover on this one"):format(f.data_dir.path or "DATA_DIR"))
+				or { "run etcd-bootstrap status on the other nodes too",
+					("If only this node discards writes, stop its etcd and move %s/member away so that it rejoins")
+						:format(f.data_dir.path or "DATA_DIR"),
+					"If several do, stop etcd on every node and run etcd-bootstrap recover on this one" })
 	end
 	for _, cluster in ipairs(f.clusters) do
 		for _, alarm in ipairs(alarms.kinds(cluster)) do
@@ -35,7 +37,7 @@ function data.detect(s, add)
 		end
 	end
 	for _, line in ipairs(divergence.lines(f)) do add("data-diverged", line) end
-	for _, stale in ipairs(stale_urls.of(f)) do add("peer-url-stale", stale.detail, stale.advice) end
+	for _, stale in ipairs(stale_urls.of(f)) do add("peer-url-stale", stale.detail, step_list.from(stale)) end
 end
 
 return data

@@ -6,6 +6,7 @@ local gate = require "core.gate"
 local health = require "report.health"
 local missing_instances = require "report.missing_instances"
 local plan = require "sdk.plan"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local discovery = {}
@@ -34,11 +35,12 @@ function discovery.detect(s, add)
 	if not f then return end
 	local partial = f.partial_list or {}
 	if partial.foreign then
-		add("foreign-cluster", partial.fault or assert(partial.foreign), partial.advice)
+		add("foreign-cluster", partial.fault or assert(partial.foreign), step_list.from(partial))
 	elseif f.unproven and not f.clusters[1] then
-		add("address-ambiguous/waiting", select(2, gate.foreign_cluster(f)))
+		local _, fault, _, steps = gate.foreign_cluster(f)
+		add("address-ambiguous/waiting", fault --[[@as string]], steps)
 	elseif partial.doubt then
-		add("member-unlisted", partial.doubt.detail, partial.doubt.advice).expected = f.inventory.lag > 0
+		add("member-unlisted", partial.doubt.detail, step_list.from(partial.doubt)).expected = f.inventory.lag > 0
 	elseif health.is_own_quorum(f) then
 		of_list(f, add)
 	end

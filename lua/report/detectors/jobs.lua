@@ -16,7 +16,7 @@ end
 
 -- The fork job has not failed if it has found a second cluster. The probes may show that one too.
 local function add_fork(job, add)
-	add("split-brain/stored", job.error, job.advice).because = "split-brain"
+	add("split-brain/stored", job.error, attribution.steps_of(job)).because = "split-brain"
 end
 
 local function add_failed(s, job, add)
@@ -24,7 +24,7 @@ local function add_failed(s, job, add)
 	local variant, because = ("job-failed/%s"):format(job.part_of), attribution.of(s, job.cause, job.error)
 	local problem = add(causes.get(variant) and variant or "job-failed",
 		job.critical and job.error or ("job %s: failed: %s"):format(job.name, job.error),
-		pause.holds_back(s, job) and advice.RESUME or job.advice)
+		pause.holds_back(s, job) and advice.RESUME or attribution.steps_of(job))
 	problem.subject, problem.because = job.name, because ~= "paused" and because or nil -- a pause is no failure
 	if job.critical then problem.severity = "critical" end
 end
@@ -34,7 +34,8 @@ local function add_waiting(s, job, add)
 	if because == "paused" then return end -- also once the pause has ended, since the job's next step follows
 	local problem
 	if job.advice then
-		problem = add(job.name == "membership" and "job-waiting/membership" or "job-waiting", job.detail, job.advice)
+		problem = add(job.name == "membership" and "job-waiting/membership" or "job-waiting", job.detail,
+			attribution.steps_of(job))
 	else
 		problem = add("job-waiting/routine", ("job %s: waiting: %s"):format(job.name, job.detail))
 	end

@@ -7,6 +7,7 @@ local clusters = require "facts.clusters"
 local health = require "report.health"
 local plan = require "sdk.plan"
 local shell = require "util.shell"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local node = {}
@@ -48,7 +49,7 @@ end
 local function add_plan(s, step, add, code)
 	local because = attribution.of(s, step.cause, step.reason, step.advice)
 	local problem = add(step.action == "wait" and code_of_wait(s.facts, step) or code or "not-ready", step.reason,
-		step.advice)
+		attribution.steps_of(step))
 	problem.because = because ~= "paused" and because or nil -- the pause names only the jobs that wait for it
 	problem.symptom = step.symptom
 	return problem
@@ -59,7 +60,8 @@ local function add_blocked(s, status, detail, add, code)
 	local person, exit = status.person, status.last_exit
 	local step = s.turn and s.turn.plan.reason == person and s.turn.plan or {}
 	local exited = exit and (not person or person == exit.reason)
-	local problem = add(code, detail, step.advice or exited and advice.hidden_data(s.facts) or nil)
+	local problem = add(code, detail,
+		step.advice and attribution.steps_of(step) or exited and advice.hidden_data(s.facts) or nil)
 	problem.because = step.cause or exited and attribution.of_exit(s.host, exit)
 		or attribution.of_file_error(s.host, detail)
 	return problem
@@ -85,8 +87,7 @@ local function add_in_progress(s, status, add)
 	local down = tables.find(s.found, "code", "member-down/local") or tables.find(s.found, "code", "no-quorum/local")
 	local failed = status.state == "pause" or status.state == "run" and down and not down.expected
 	problem.expected = not (failed or turn and turn.plan.warn and turn.plan.action == "wait")
-	problem.advice = problem.advice or "if this persists, run `etcd-bootstrap diagnose` on this node"
-	return problem
+	return step_list.attach(problem, problem.steps or "if this persists, run `etcd-bootstrap diagnose` on this node")
 end
 
 local function of_own_state(s, status, add)
@@ -127,10 +128,11 @@ local function is_reported_elsewhere(s, step)
 end
 
 local function of_refusal(f, turn, add)
-	add("refused", describe_refusal(turn.refusal))
+	local problem = add("refused", describe_refusal(turn.refusal))
+	if turn.refusal.rule == "previous-cluster" then problem.steps = (f.previous_cluster or {}).steps end -- it quotes them
 	local previous = not f.rebootstrap and turn.refusal.rule ~= "previous-cluster" and f.previous_cluster
 	if previous and (turn.plan.action == "claim" or turn.plan.action == "new") then
-		add("refused", "a cluster may have existed before: " .. previous.evidence, previous.advice)
+		add("refused", "a cluster may have existed before: " .. previous.evidence, step_list.from(previous))
 	end
 end
 
@@ -149,7 +151,7 @@ end
 -- `status` does not call the policy.
 local function without_plan(s, f, add)
 	local replaced = plan.replaced(f)
-	if replaced then add("not-ready", replaced.reason, replaced.advice).severity = "critical" end
+	if replaced then add("not-ready", replaced.reason, step_list.from(replaced)).severity = "critical" end
 	if s.found[1] or f.clusters[1] or (s.supervisor or {}).running then return end
 	local own = clusters.probe_at(f, (f.me.peer_urls or {})[1])
 	if own and own.verdict == "refused" then add_not_started(s, add) end
@@ -174,9 +176,9 @@ local function add_failed_unit(s, unit, add)
 	local detail = unit.exit and ("the unit %s has failed: %s"):format(unit.name, unit.exit.reason)
 		or ("etcd is not running, and the unit %s has failed. The cause is unknown%s"):format(unit.name,
 			unit.error and ("; etcd's last error, possibly of an earlier start, was \"%s\""):format(unit.error) or "")
-	local step = ("The log is in `journalctl -u %s`. Once the fault is fixed, run `systemctl daemon-reload` and restart "
-		.. "the service"):format(shell.word(unit.name))
-	local problem = add("etcd-down", detail, table.concat({ step, advice.hidden_data(s.facts) }, ". "))
+	local steps = { ("The log is in `journalctl -u %s`"):format(shell.word(unit.name)),
+		"Once the fault is fixed, run `systemctl daemon-reload` and restart the service", advice.hidden_data(s.facts) }
+	local problem = add("etcd-down", detail, steps)
 	problem.because = unit.exit and attribution.of_exit(s.host, unit.exit)
 	problem.symptom = unit.retrying and (not unit.exit or unit.exit.class == "crash") or nil
 end

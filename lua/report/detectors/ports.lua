@@ -3,6 +3,7 @@
 local net = require "core.net"
 local advice = require "report.advice"
 local clusters = require "facts.clusters"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local ports = {}
@@ -65,8 +66,8 @@ end
 local FIREWALL = "make sure that TCP ports %d and %d are open between the nodes in the firewall or the security group"
 
 -- The kernel also drops connections once too many wait for etcd to accept them.
-local CLIENTS_DROPPED = "etcd responds on its peer port. Run `etcd-bootstrap status` on NODES to check whether it "
-	.. "accepts new clients. If it does, " .. FIREWALL
+local CLIENTS_DROPPED = { "etcd responds on its peer port. Run `etcd-bootstrap status` on NODES to check whether it "
+	.. "accepts new clients", "If it does, " .. FIREWALL }
 
 local FROM_OUTSIDE = "check that etcd runs on NODES, that the list has their current addresses, and that this host may "
 	.. "connect to their TCP port %d"
@@ -76,9 +77,9 @@ local PORT_ADVICE = {
 	refused = {
 		"etcd responds on its other port. Unless it is just stopping, check that it listens on that address and port "
 			.. "(`ss -ltn` on NODES), and then " .. FIREWALL,
-		"start the service, with the same instance list, on NODES and wherever else it is stopped. If it is running, check "
-			.. "that it uses TCP ports %d and %d (the policy keys etcd.client_port and etcd.peer_port), and that no firewall "
-			.. "rejects them",
+		{ "start the service, with the same instance list, on NODES and wherever else it is stopped",
+			"If it is running, check that it uses TCP ports %d and %d (the policy keys etcd.client_port and etcd.peer_port), "
+				.. "and that no firewall rejects them" },
 	},
 	dropped = {
 		"the other port can be reached, so " .. FIREWALL,
@@ -93,10 +94,10 @@ local function add_group(f, group, add)
 	local detail = ("connections to port%s %s of %s %s%s"):format(shown[2] and "s" or "", table.concat(shown, " and "),
 		names, refused and "are refused" or "do not get through",
 		hidden and (", so %s cannot tell whether the cluster has quorum"):format(advice.here(f)) or "")
-	local text = failed.clients_dropped and CLIENTS_DROPPED or PORT_ADVICE[failed.how][#failed]
-	if f.unlisted_host then text = FROM_OUTSIDE end
-	local step = text:format(table.unpack(group.both)):gsub("NODES", { NODES = names })
-	local problem = add(refused and failed[2] and "port-closed" or "port-filtered", detail, step)
+	local steps = step_list.of(f.unlisted_host and FROM_OUTSIDE or failed.clients_dropped and CLIENTS_DROPPED
+		or PORT_ADVICE[failed.how][#failed])
+	for i, step in ipairs(steps) do steps[i] = step:format(table.unpack(group.both)):gsub("NODES", { NODES = names }) end
+	local problem = add(refused and failed[2] and "port-closed" or "port-filtered", detail, steps)
 	if hidden then problem.severity = "critical" end
 	-- One port also fails for a moment when its listener closes, or when this process is starved.
 	problem.transient, problem.peers = not failed[2], group.peers
@@ -128,8 +129,8 @@ local function of_own_listener(f, add)
 	local problem = add("clients-blocked", detail, exhausted
 		and find .. ", and restart it if it leaks connections, or else raise etcd's limit (LimitNOFILE) and restart "
 			.. "the service"
-		or ("the cause is unknown: read etcd's log, and compare that number with etcd's open-file limit minus %d. If it is "
-			.. "reached, %s"):format(RESERVED_FILES, find))
+		or { "the cause is unknown: read etcd's log, and compare that number with etcd's open-file limit minus "
+			.. RESERVED_FILES, "If it is reached, " .. find })
 	problem.key, problem.peers = blocked.url, { [probe.peer_url] = true }
 end
 

@@ -8,13 +8,14 @@ local liveness = require "facts.liveness"
 local missing_instances = require "report.missing_instances"
 local plan = require "sdk.plan"
 local ports = require "report.detectors.ports"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 local tls = require "report.tls"
 
 local quorum = {}
 
 local NO_RESTORE = "no restore is needed while a majority still has its data"
-local ASK_DIAGNOSE = ". If the data is lost, run `etcd-bootstrap diagnose`, which shows how to recover"
+local ASK_DIAGNOSE = "If the data is lost, run `etcd-bootstrap diagnose`, which shows how to recover"
 
 local function own_state(s)
 	local f = s.facts
@@ -70,10 +71,10 @@ local function count_instances(s, found)
 end
 
 local function advise_recovery(s, found)
-	local text = "Too few members have their data to regain quorum"
-	if found.empty[1] then text = text .. ". If their volumes are only unmounted, mount them" end
-	if not s.diagnosing then return text .. ASK_DIAGNOSE end
-	return text .. (s.lost and ". The steps to rebuild the cluster are below" or "")
+	local steps = { "Too few members have their data to regain quorum",
+		found.empty[1] and "If their volumes are only unmounted, mount them" }
+	if not s.diagnosing then return step_list.of(steps, ASK_DIAGNOSE) end
+	return step_list.suffix(steps, s.lost and ". The steps to rebuild the cluster are below" or "")
 end
 
 -- The members are named if some others cannot be started.
@@ -88,14 +89,14 @@ local function advise_return(f, cluster, found, count)
 	if found.stopped[1] and count == 1 then
 		return "Start etcd on that node; no restore is needed while the node still has its data"
 	elseif found.stopped[1] and count == 0 and (found.terminated[1] or found.empty[1]) then
-		return ("Start the service on %s if it is stopped, which loses nothing. If most voters have lost their data, the "
-			.. "cluster still needs a recovery"):format(advice.names(found.stopped))
+		return { ("Start the service on %s if it is stopped, which loses nothing"):format(advice.names(found.stopped)),
+			"If most voters have lost their data, the cluster still needs a recovery" }
 	elseif found.stopped[1] then
-		return ("Start etcd on %s; %s. If the service is already running there, read its log, and check the network and "
-			.. "the firewall between the nodes"):format(stopped_members(found), NO_RESTORE)
+		return { ("Start etcd on %s; %s"):format(stopped_members(found), NO_RESTORE),
+			"If the service is already running there, read its log, and check the network and the firewall between the nodes" }
 	elseif found.moved[1] then
-		return ("Restart %s with the registered peer URLs, which loses nothing. If those addresses are gone, the cluster "
-			.. "needs a recovery"):format(advice.names(found.moved))
+		return { ("Restart %s with the registered peer URLs, which loses nothing"):format(advice.names(found.moved)),
+			"If those addresses are gone, the cluster needs a recovery" }
 	elseif missing then
 		return missing
 	elseif found.unresolved[1] then
@@ -117,15 +118,16 @@ local function quorum_advice(s, cluster, count, found)
 	if lost and #found.running + may_return < majority then
 		return advise_recovery(s, found)
 	elseif #found.running >= majority then
-		return (f.electing and "retry in a few seconds: the cluster may be electing a leader. If this persists, read"
-			or "Enough voters are running, and the cause is unknown: read") .. " etcd's log on each of them", true
+		local read = "read etcd's log on each of them"
+		return f.electing and { "retry in a few seconds: the cluster may be electing a leader", "If this persists, " .. read }
+			or "Enough voters are running, and the cause is unknown: " .. read, true
 	elseif missing_instances.are_scaled_away(f, cluster) then
 		return missing_instances.advise_return(f, cluster)
 	elseif s.diagnosing and f.electing and found.stopped[1] then -- it had no time to outlast an election
-		return ("Start etcd on %s. If it is already starting there, retry in a few seconds"):format(stopped_members(found))
+		return { "Start etcd on " .. stopped_members(found), "If it is already starting there, retry in a few seconds" }
 	end
-	local text, unknown = advise_return(f, cluster, found, count)
-	return text .. (s.diagnosing and "" or ASK_DIAGNOSE), unknown
+	local steps, unknown = advise_return(f, cluster, found, count)
+	return step_list.of(steps, not s.diagnosing and ASK_DIAGNOSE), unknown
 end
 
 local function of_lost_quorum(s, cluster, add)
@@ -155,7 +157,7 @@ local function of_split(f, add)
 	if f.fork then return add("split-brain", f.fork.text .. " (split brain)", f.fork.advice) end
 	if clusters.two_with_quorum(f) then
 		local split = assert(plan.split_brain(f))
-		return add("split-brain", split.fault, split.advice)
+		return add("split-brain", split.fault, step_list.from(split))
 	end
 	local separate = {}
 	for key, probe in pairs(f.probes) do separate[#separate + 1] = probe.data_set and key or nil end
@@ -200,7 +202,7 @@ end
 function quorum.detect(s, add)
 	local f = s.probed
 	local restore = s.facts and s.facts.unfinished_restore
-	if restore then add("restore-unfinished", restore.detail, restore.advice) end
+	if restore then add("restore-unfinished", restore.detail, step_list.from(restore)) end
 	if f and not of_split(f, add) and not tls.hides_quorum(f) then of_quorum(s, health.of(f), add) end
 end
 

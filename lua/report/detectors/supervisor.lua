@@ -15,7 +15,7 @@ local attribution = require "report.attribution"
 ---@field last_exit {class: string, reason: string, at: integer, recovered: boolean?, crash_loop: boolean?}?
 ---@field unresponsive boolean?  its /status timed out, so this is the last report that it saved
 ---@field quiet boolean?  it has just responded, with an empty list of problems
----@field problems {cause: string, severity: string, detail: string, advice: string?}[]?  that its /status lists
+---@field problems {cause: string, severity: string, detail: string, advice: string?, steps: string[]?}[]?  of /status
 ---@field jobs JobReport[]
 ---@field denied Denial[]?
 ---@field deleted string[]?  the paths with which it started etcd, and that no longer exist
@@ -52,7 +52,7 @@ function supervisor.detect(s, add)
 	end
 	if status.unresponsive then
 		add("supervisor-unresponsive", "the supervisor is running, but its /status does not respond",
-			"check whether this node is overloaded. Otherwise restart the service")
+			{ "check whether this node is overloaded", "Otherwise restart the service" })
 	end
 	local message = status.state_dir_error
 	if message then

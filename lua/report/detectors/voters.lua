@@ -1,6 +1,7 @@
 -- Detects unhealthy and missing members of a cluster that has quorum. Pure.
 -- SPDX-License-Identifier: MIT
 local advice = require "report.advice"
+local attribution = require "report.attribution"
 local clusters = require "facts.clusters"
 local health = require "report.health"
 local liveness = require "facts.liveness"
@@ -9,6 +10,7 @@ local missing_instances = require "report.missing_instances"
 local net = require "core.net"
 local pause = require "report.detectors.pause"
 local plan = require "sdk.plan"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 local tls = require "report.tls"
 
@@ -33,9 +35,15 @@ local function advise_access(f, down)
 	for _, status in ipairs(f.unlisted_host and down or {}) do
 		local probe = status.probe
 		local url = (probe.verdict == "refused" or probe.client_connect_error) and net.url(probe.client_url or "")
-		if url then return (". If etcd is healthy there, allow this host to connect to TCP port %d"):format(url.port) end
+		if url then return ("If etcd is healthy there, allow this host to connect to TCP port %d"):format(url.port) end
 	end
-	return ""
+end
+
+-- Returns the steps for several independent faults.
+local function combine(parts)
+	local steps = {}
+	for i, part in ipairs(parts) do steps = step_list.of(steps, step_list.prefix(i > 1 and "Also, " or "", part)) end
+	return steps
 end
 
 local function advise_repair(s, down)
@@ -46,16 +54,16 @@ local function advise_repair(s, down)
 		if state == "stopped" and instance and instance.state == "live" then table.insert(stopped, instance.id) end
 	end
 	local may_be_lost = #tables.filter(down, responds) < #down
-	local steps = { unresolved[1] and advice.resolve(f, unresolved) }
+	local parts = { unresolved[1] and advice.resolve(f, unresolved) }
 	if others[1] then
-		local start = stopped[1] and ("start the service on %s if it is stopped, or read its log if it keeps exiting. "
-			.. "Otherwise "):format(advice.names(stopped))
+		local start = stopped[1] and ("start the service on %s if it is stopped, or read its log if it keeps exiting")
+			:format(advice.names(stopped))
 		local text = others[2] and "%sfind out why %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes"
 			or "%sfind out why %s is unhealthy: run `etcd-bootstrap diagnose` on its node"
 		local unknown = s.diagnosing and not may_be_lost and "the cause is unknown here, so "
-		table.insert(steps, text:format(start or unknown or "", advice.names(others)))
+		table.insert(parts, step_list.of(start, text:format(start and "Otherwise " or unknown or "", advice.names(others))))
 	end
-	return table.concat(steps, ". Also, ") .. advise_access(f, down) .. (may_be_lost and ". " .. members.REPLACE or "")
+	return step_list.of(combine(parts), advise_access(f, down), may_be_lost and members.REPLACE)
 end
 
 -- Advises on the voters that are down for no known reason. What the coordinator waits for belongs to the same fault.
@@ -68,14 +76,15 @@ local function voter_advice(s, cluster, down)
 			or missing_instances.includes(f, member) and missing
 		table.insert(group or others, group and member or status)
 	end
-	local parts = { others[1] and advise_repair(s, others) }
+	local parts = { others[1] and advise_repair(s, others) } ---@type Advice[]
 	parts[#parts + 1] = missing[1] and missing_instances.advise(f, cluster, missing)
 	parts[#parts + 1] = surplus[1] and missing_instances.advise_surplus(f, cluster, surplus)
 	parts[#parts + 1] = dead[1] and members.advise_eviction(f, dead)
 	local job = tables.find(s.jobs, "name", "membership") or {}
 	local waits = job.condition == "waiting" and job.detail and not pause.holds_back(s, job)
-	return table.concat(parts, ". Also, ")
-		.. (waits and ". This node is waiting: " .. table.concat({ job.detail, job.advice }, "; ") or "")
+	if not waits then return combine(parts) end
+	local waiting = job.advice and step_list.prefix(job.detail .. "; ", attribution.steps_of(job)) or job.detail
+	return step_list.of(combine(parts), step_list.prefix("This node is waiting: ", waiting))
 end
 
 local function margin(state)
@@ -175,20 +184,20 @@ local function advise_growth(s, idle)
 	elseif idle.unresolved then
 		return advice.resolve(s.facts, idle.unresolved)
 	elseif idle.down then
-		return ("start the service on %s if it is stopped. Otherwise run `etcd-bootstrap diagnose` on %s"):format(
-			advice.names(idle.down), idle.down[1])
+		return { ("start the service on %s if it is stopped"):format(advice.names(idle.down)),
+			"Otherwise run `etcd-bootstrap diagnose` on " .. idle.down[1] }
 	elseif idle.running then
-		return ("wait for %s to join. If that lasts, run `etcd-bootstrap diagnose` on %s"):format(advice.names(idle.running),
-			idle.running[1])
+		return { ("wait for %s to join"):format(advice.names(idle.running)),
+			"If that lasts, run `etcd-bootstrap diagnose` on " .. idle.running[1] }
 	end
 	return s.facts.inventory and "start a new node"
 		or "without an instance list, it is unknown whether a node is about to join; fix the discovery first"
 end
 
 local function advise_promotion(f, learner)
-	if is_local(f, learner) then return "this node has yet to be promoted. If that lasts, read the service's log" end
-	return ("a learner has yet to be promoted. If that lasts, run `etcd-bootstrap diagnose` on %s"):format(
-		learner.instance or name_of(learner))
+	if is_local(f, learner) then return { "this node has yet to be promoted", "If that lasts, read the service's log" } end
+	return { "a learner has yet to be promoted",
+		"If that lasts, run `etcd-bootstrap diagnose` on " .. (learner.instance or name_of(learner)) }
 end
 
 local function of_size(s, state, add)

@@ -14,6 +14,7 @@ local plan = require "sdk.plan"
 local probing = require "standing.probing"
 local selection = require "history.points.selection"
 local standing = require "standing.standing"
+local step_list = require "util.step_list"
 local store_query = require "standing.store_query"
 local succession = require "standing.succession"
 local task = require "util.task"
@@ -153,7 +154,7 @@ function fork:problem(f)
 	if own.advice and own.read_only then return own.refusal, own.advice end
 	if clusters.two_with_quorum(f) then
 		local split = assert(plan.split_brain(f))
-		return split.reason, split.advice
+		return split.reason, step_list.from(split)
 	end
 	local stored = self:polls() and self.stored
 	if stored then return stored.text, stored.advice end
@@ -169,14 +170,14 @@ function fork:report(f)
 		text = "cannot tell a restoring node that this cluster is alive: " .. self.error
 		advice = "fix that error, so that this node can write to the backup store"
 	end
-	return {
-		condition = text and "failed" or "ok", critical = forked, error = text, advice = advice,
+	return step_list.attach({
+		condition = text and "failed" or "ok", critical = forked, error = text,
 		cause = forked and "split-brain" or nil,
 		part_of = text and not forked and "backup" or nil,
 		metrics = { { "timeline_forked", "gauge",
 			"1 if another cluster with the same origin has quorum, or writes backups to the store.",
 			f and (forked and 1 or 0) } },
-	}
+	}, advice)
 end
 
 return fork

@@ -7,6 +7,7 @@
 local log = require "core.log"
 local task = require "core.task"
 local actions = require "reconcile.apply.actions"
+local attribution = require "report.attribution"
 local clusters = require "facts.clusters"
 local discovery = require "reconcile.observe.discovery"
 local election = require "etcd.election"
@@ -17,6 +18,7 @@ local plan = require "sdk.plan"
 local policy_trial = require "reconcile.policy_trial"
 local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
+local step_list = require "util.step_list"
 local steps = require "reconcile.apply.history"
 
 ---@class MembershipJob : Job
@@ -172,7 +174,7 @@ function membership:report(f)
 	local services = self.services
 	local last = f and (services.etcd.child or not f.supervised) and services.history.turn
 	if last and last.eviction and last.action == "wait" then -- also while booting: `diagnose` does not call `approve`
-		return { condition = "waiting", detail = last.plan.reason, advice = last.plan.advice }
+		return step_list.attach({ condition = "waiting", detail = last.plan.reason }, attribution.steps_of(last.plan))
 	end
 	if not f or not services.etcd.child then return { condition = "ok" } end
 	local turn, lease_error = assert(services.history.turn), services.coordinator.error
@@ -184,9 +186,9 @@ function membership:report(f)
 	elseif self.policy_error then
 		return { condition = "failed", error = self.policy_error, advice = FIX_POLICY }
 	elseif lease_error and f.cluster and not f.cluster.alarms[1] then
-		return { condition = "failed", error = "cannot get the etcd lease for maintenance: " .. lease_error,
-			part_of = "cluster",
-			advice = "with etcd authentication, give etcd.user the root role. Otherwise read the etcd leader's log" }
+		return step_list.attach({ condition = "failed", error = "cannot get the etcd lease for maintenance: " .. lease_error,
+			part_of = "cluster" },
+			{ "with etcd authentication, give etcd.user the root role", "Otherwise read the etcd leader's log" })
 	end
 	local learner, advice = member_status.stuck_learner(f)
 	local change = actions[turn.action].changes and (turn.refusal and turn.refusal.message or steps.obstacle(services.run))
@@ -194,9 +196,10 @@ function membership:report(f)
 	local held_up = f.cluster and (wanted.warn or f.keeps and wanted.action == "wait") and wanted.reason
 	local detail = learner or self.postponed or change or held_up or nil
 	local refusal = change and turn.refusal and (turn.refusal.rule == "paused" and "paused" or "refused")
-	return { condition = detail and "waiting" or "ok", detail = detail, advice = advice or detail and wanted.advice,
+	local report = { condition = detail and "waiting" or "ok", detail = detail,
 		waits_for = detail and (learner and "learner-stuck" or refusal or wanted.cause),
 		queued = learner and true } -- the list of problems has the learner itself
+	return step_list.attach(report, advice or detail and attribution.steps_of(wanted))
 end
 
 return membership

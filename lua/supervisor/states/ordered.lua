@@ -39,13 +39,13 @@ local function propose(node, f)
 	if not clusters.works(f, f.order.successor) then return plan.replaced(f) end
 	if node.services.policy.last_good then
 		return plan.wait("this node's cluster was replaced, and joining the new one needs a valid policy",
-			{ warn = true, advice = "correct the policy" })
+			{ warn = true, advice = { "correct the policy" } })
 	end
 	local rejoin = plan.of("rejoin", ("moving the old data aside to join cluster %s, as ordered by node %s")
 		:format(plan.hex(f.order.successor), f.order.node), { ordered = true })
 	local _, message = gate.check(f, rejoin, node.options.overrides)
 	message = message or join_check.room(datadir.of(node.services.policy), f)
-	return message and plan.wait(message, { warn = true, advice = message }) or rejoin
+	return message and plan.wait(message, { warn = true, advice = { message } }) or rejoin
 end
 
 local function move_aside(node, run, turn)
