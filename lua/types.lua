@@ -1463,6 +1463,11 @@ function proc.uid() end
 ---@param fd integer
 ---@return boolean
 function proc.isatty(fd) end
+
+---Returns the width of a terminal, or nil if the descriptor is none, or has no size.
+---@param fd integer
+---@return integer?
+function proc.columns(fd) end
 ---@return string, string  this program's version, "0.1.0"; the directory of what `make install` puts beside it
 function proc.version() end
 ---@class Child

@@ -117,7 +117,7 @@ definitions.commands = {
 			.. "the steps to take, with the recovery commands if quorum or data is lost. Exits with status 0 if this node's "
 			.. "cluster has quorum, 3 if not, 5 on split brain, and 1 if it cannot discover any node or read etcd's "
 			.. "credentials.",
-		policy = "load", reports = true, options = "json timeout override record replay trace",
+		policy = "load", reports = true, options = "all json timeout override record replay trace",
 		example = "diagnose --record /tmp/incident",
 	},
 	{
@@ -324,6 +324,7 @@ definitions.options = {
 		end,
 		help = "with `restore --cluster`, `cannot-join` goes ahead although a node could not join the new cluster" },
 	{ name = "json", anywhere = true, help = "print the report or list as one JSON object" },
+	{ name = "all", help = "also print the tests that passed or did not apply, and the details of a healthy node" },
 	{ name = "explain", help = "also print each check that led to the decision, and its result" },
 	{ name = "facts", help = "print the observed state of the nodes and the cluster as JSON, instead of the next action" },
 	{ name = "record", value = "DIR", help = "save requests, responses and decisions to DIR, with secrets redacted" },

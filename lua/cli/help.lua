@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local default_policy = require "config.default_policy"
 local definitions = require "cli.definitions"
+local terminal = require "util.terminal"
 
 local help = {}
 
@@ -14,13 +15,9 @@ help.POLICY = ("POLICY, the Lua configuration file, defaults to `$ETCD_BOOTSTRAP
 
 -- Wraps the text after the prefix, with a hanging indent.
 local function wrap(text, prefix)
-	prefix = prefix or ""
-	local lines = {}
-	for word in text:gsub("`", "'"):gmatch "%S+" do
-		local line = lines[#lines]
-		if line and #prefix + #line + #word < WIDTH then lines[#lines] = line .. " " .. word else lines[#lines + 1] = word end
-	end
-	return prefix .. table.concat(lines, "\n" .. (" "):rep(#prefix)) .. "\n"
+	local words = {}
+	for word in text:gsub("`", "'"):gmatch "%S+" do words[#words + 1] = word end
+	return terminal.wrap(words, prefix or "", WIDTH) .. "\n"
 end
 
 local function section(title, rows, min_width)

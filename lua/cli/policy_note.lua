@@ -9,12 +9,13 @@ local shell = require "util.shell"
 local tables = require "util.tables"
 
 ---@param policy Policy
----@param d table  the findings
+---@param found Findings
 ---@return string?
-return function(policy, d)
+return function(policy, found)
 	local arguments, path = command_line(policy, "COMMAND"), shell.word(policy.path)
 	if policy.path == default_policy.find() and arguments == "etcd-bootstrap COMMAND " .. path then return nil end
-	local text = table.concat({ d.first_step or "", (d.step or {}).refusal or "", table.unpack(d.advice) }, "\n")
+	local step = found.recommendation.step or {}
+	local text = table.concat({ step.refusal or "", table.unpack(found.verdict.advice) }, "\n")
 	if tables.any(attribution.commands_without(text, path), definitions.command) then
 		return ("(if a command names no policy, add it: %s)"):format(arguments)
 	end

@@ -1,15 +1,19 @@
--- findings.lua - why nothing happens, and what a person can do: one thorough look told at length, and
--- after a loss of quorum who is left, how far each has come, and how the cluster is made anew.
+-- Gathers everything that `diagnose` reports, in four stages. Each uses only the results of the earlier ones:
+--
+--	1. the facts, completed by extra_facts.lua
+--	2. the recommendation, if data is at stake (recommendation.lua)
+--	3. the problems (report/problems.lua), and the tests of this node (checks.lua)
+--	4. the steps, which put the advice of 2 and 3 in order (steps.lua)
 -- SPDX-License-Identifier: MIT
 local attribution = require "report.attribution"
-local installer = require "etcd.storage.installer"
 local checks = require "diagnose.checks"
+local clusters = require "facts.clusters"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
-local facts = require "facts.clusters"
+local extra_facts = require "diagnose.extra_facts"
 local finish = require "reconcile.finish"
-local marker = require "standing.marker"
+local installer = require "etcd.storage.installer"
 local missing_instances = require "report.missing_instances"
 local node = require "report.detectors.node"
 local ports = require "report.detectors.ports"
@@ -17,24 +21,30 @@ local problems = require "report.problems"
 local recommendation = require "diagnose.recommendation"
 local sample_output = require "launch.sample_output"
 local standing = require "standing.standing"
+local step_list = require "util.step_list"
 local steps = require "diagnose.steps"
 local supervised = require "reconcile.supervised"
 local survivors = require "restore.recovery.survivors"
 local tls = require "report.tls"
 
-local diagnose = {}
+---@class Findings  A recording keeps them as recorded_findings.lua describes, so a replay may lack a new field.
+---@field turn Turn  what `run` would do
+---@field facts SurveyFacts
+---@field registered Registered[]
+---@field after Plan?  what `finish` would do, if etcd is running
+---@field supervisor SupervisorStatus?
+---@field damaged boolean  etcd cannot use this node's data
+---@field log {term: integer, index: integer, committed: integer?}?  the end of this node's WAL
+---@field log_why string?  or why that is unknown
+---@field asides integer  the data directories that were moved aside
+---@field pause string  the path of the file that pauses changes
+---@field recommendation Recommendation
+---@field problems Problem[]
+---@field checks Check[]?
+---@field verdict Verdict
+---@field policy_note string?  set by the command
 
-local MARKER_PATIENCE = 5 -- seconds
-
--- Looking ---------------------------------------------------------------------------------------
-
--- A look asks for it only where it could matter; here somebody wants to know.
-local function look_at_marker(run, f)
-	local store = run.policy.marker
-	if not store or f.marker or f.marker_unknown then return end
-	local seen = marker.look(store, MARKER_PATIENCE)
-	f.marker, f.marker_unknown = seen.marker, seen.marker_unknown
-end
+local findings = {}
 
 -- Returns whether etcd cannot use data that passes the checks before a start. Only a supervisor sees etcd's exit.
 local function is_damaged(run, f)
@@ -51,10 +61,12 @@ local function is_marker_missing(f)
 end
 
 -- Returns the detector of what only `diagnose` takes the time to examine.
-local function own_detector(run)
+---@param recommended Recommendation
+---@return Detector
+local function own_detector(run, recommended)
 	return function(s, add)
-		local stopped, doubt = recommendation.stopped_peer(run), datadir.doubt(run.place)
-		if stopped then add("peer-stopped", stopped) end
+		local stopped, doubt = recommended.stopped_peer, datadir.doubt(run.place)
+		if stopped then add("peer-stopped", stopped.detail, stopped.steps) end
 		if doubt and not s.facts.data_dir.advice then add("wal-doubtful", doubt) end
 		if is_marker_missing(s.facts) then
 			add("marker-missing", "the cluster has quorum, but the bootstrap marker does not exist",
@@ -65,43 +77,67 @@ local function own_detector(run)
 	end
 end
 
--- (waits) Everything that is told: what run would do now, what is registered, and what else can be found out.
+-- Returns the cluster that has lost quorum, unless an election, a replacement, an obstacle to the probes or a
+-- scale-down explains what this node sees.
+---@return LostCluster?
+local function find_lost(f)
+	local hidden = next(f.probes) and clusters.obstacle(f) or ports.hide_quorum(f) or tls.hides_quorum(f)
+		or node.is_hung(f, f.supervisor) and not f.clusters[1]
+	local lost = not (f.electing or f.successor or f.order or hidden) and survivors.lost(f) or nil
+	return lost and not missing_instances.are_scaled_away(f, lost) and lost or nil
+end
+
+-- The policy cannot know whose process has the lock. If TLS fails, its plan already says why etcd does not respond.
+local function name_hung_etcd(f, plan)
+	local own = plan.action == "wait" and node.is_hung(f, f.supervisor) and (clusters.probe_at(f, f.me.peer_urls[1]) or {})
+	local is_hung = own and not (own.code == "tls" or own.peer_tls or own.client_tls)
+	return is_hung and { action = "wait", reason = node.HUNG, row = plan.row } or plan
+end
+
+-- (waits) Returns the recommendation, or an empty one and the error: the problems are still worth printing.
+---@return Recommendation, string?
+local function recommend(run, f, situation)
+	local ok, result = pcall(function()
+		f.unfinished_restore = extra_facts.unfinished_restore(run, f, situation.lost)
+		return recommendation.of(run, f, situation)
+	end)
+	if ok then return result end
+	return {}, tostring(result)
+end
+
+---(waits) Completes the facts and the plan of `turn`, and returns the findings.
 ---@param run Run
 ---@param turn Turn
 ---@param registered Registered[]
----@return table
-function diagnose.examine(run, turn, registered)
+---@return Findings
+function findings.examine(run, turn, registered)
 	local f = turn.facts --[[@as SurveyFacts]]
-	look_at_marker(run, f)
-	local d = { turn = turn, facts = f, registered = registered }
-	local hidden = next(f.probes) and facts.obstacle(f) or ports.hide_quorum(f) or tls.hides_quorum(f)
-	local hung = node.is_hung(f, f.supervisor)
-	local own = hung and facts.probe_at(f, f.me.peer_urls[1]) or {}
-	local tls_fails = own.code == "tls" or own.peer_tls or own.client_tls -- the plan already says so
-	if hung and not tls_fails and turn.plan.action == "wait" then -- the policy cannot know whose process has the lock
-		turn.plan = { action = "wait", reason = node.HUNG, row = turn.plan.row }
-	end
-	hidden = hidden or hung and not f.clusters[1]
-	d.lost = not f.electing and not f.successor and not f.order and not hidden and survivors.lost(f) or nil
-	if d.lost and missing_instances.are_scaled_away(f, d.lost) then d.lost = nil end -- nothing needs a recovery
-	d.after = f.me.running and not f.policy_error and finish.decide(f, { established = f.data_dir.used }) or nil
-	d.supervisor = f.supervisor
-	for _, job in ipairs(d.supervisor and d.supervisor.jobs or {}) do
+	f.marker, f.marker_unknown = extra_facts.marker(run, f)
+	turn.plan = name_hung_etcd(f, turn.plan)
+	for _, job in ipairs(f.supervisor and f.supervisor.jobs or {}) do
 		job.detail, job.error = attribution.without_referral(job.detail), attribution.without_referral(job.error)
 	end
-	d.damaged = is_damaged(run, f)
-	local recommended, raised = pcall(recommendation.add, run, f, d)
-	if not recommended then d.lost = nil end -- the list of problems is still worth printing
-	if f.data_dir.state == "member" then d.log, d.log_why = datadir.extent(run.place) end
-	d.asides = installer.asides(run.place)
-	d.pause = run.policy.state_dir .. "/pause"
-	d.problems = problems.of { facts = f, turn = turn, after = d.after, lost = d.lost, damaged = d.damaged, host = f.host,
-		supervisor = d.supervisor, diagnosing = true, error = not recommended and tostring(raised) or nil,
-		detectors = { own_detector(run) } }
-	local causes
-	d.checks, causes = checks.judge(run.replay and {} or checks.measure(run, f), d)
-	d.advice, d.steps, d.nothing = steps.of(d, causes)
-	return d
+	local after = f.me.running and not f.policy_error and finish.decide(f, { established = f.data_dir.used }) or nil
+	local damaged, log, log_why = is_damaged(run, f), nil, nil
+	if f.data_dir.state == "member" then log, log_why = datadir.extent(run.place) end
+
+	local recommended, raised = recommend(run, f,
+		{ lost = find_lost(f), damaged = damaged, waits = turn.plan.action == "wait" })
+	if recommended.wait_steps then step_list.attach_hidden(turn.plan, recommended.wait_steps) end
+
+	local listed = problems.of { facts = f, turn = turn, after = after, lost = recommended.lost, damaged = damaged,
+		host = f.host, supervisor = f.supervisor, diagnosing = true, error = raised,
+		detectors = { own_detector(run, recommended) } }
+	local tests, causes = checks.judge(run.replay and {} or checks.measure(run, f),
+		{ facts = f, problems = listed, turn = turn })
+
+	local verdict = steps.of { facts = f, turn = turn, after = after, damaged = damaged, recommendation = recommended,
+		problems = listed, checks = tests, causes = causes }
+	return {
+		turn = turn, facts = f, registered = registered, after = after, supervisor = f.supervisor, damaged = damaged,
+		log = log, log_why = log_why, asides = installer.asides(run.place), pause = run.policy.state_dir .. "/pause",
+		recommendation = recommended, problems = listed, checks = tests, verdict = verdict,
+	}
 end
 
-return diagnose
+return findings

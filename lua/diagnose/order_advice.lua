@@ -24,6 +24,7 @@ local function holder(f, found, order)
 	return node and "node " .. node.name or "this node"
 end
 
+-- The comparison stays in this step, because it must come before the command is run with --yes.
 local function run_it(result)
 	return ("run `%s` on %s. Without --yes, that only shows what would be lost")
 		:format(result.cluster_command or result.command, result.node and "node " .. result.node or "this node")
@@ -54,35 +55,36 @@ local function create_again(run, f, found, order, successor)
 	return "To create it again, " .. run_it(result), result.cluster_command
 end
 
----(waits) Returns the next step, and the command with --cluster in it. Returns nil if the order is over.
+---(waits) Returns the next steps, and the command with --cluster in them. Returns nil if the order is over.
 ---@param run Run
 ---@param f SurveyFacts
 ---@param seen Order  for which this node or a peer has stopped
----@return string?, string?
+---@return string[]?, string?
 function order_advice.of(run, f, seen)
 	local found = scope.of(run, f)
 	local order = found.pending or tables.find(f.clusters, "id", etcd.decimal(seen.successor)) and seen
 	if not order then return nil end
-	if is_running(run, found) then return "That command is still running, so wait for it" end
+	if is_running(run, found) then return { "That command is still running, so wait for it" } end
 	local step, command = recover_successor(run, f, order)
-	if step then return step, command end
+	if step then return { step }, command end
 	local stands = scope.stands(found, f, order)
 	if stands then
-		return ("%s. %s"):format(stands:gsub("^%l", string.upper), scope.way_on(run.policy, found, f, order))
+		return { ("%s. %s"):format(stands:gsub("^%l", string.upper), scope.way_on(run.policy, found, f, order)) }
 	end
 	local refusal, successor = cancellation.refusal(run, f, found, order)
-	if refusal and not successor then return "Repair access to the backup store and the marker first, as " .. refusal end
+	if refusal and not successor then
+		return { "Repair access to the backup store and the marker first, as " .. refusal }
+	end
 	local cancel = ("To return to the old cluster, run `%s` on %s"):format(command_line(run.policy, "restore", "--cancel"),
 		found.issued == order.id and "this node" or holder(f, found, order))
 	local would_be_recorded = found.issued == order.id or run.policy.backup or run.policy.marker
 	if not successor and (would_be_recorded or scope.is_withdrawn(found, f, order)) then
-		return ("The new cluster has never started. %s. To go on instead, repeat the `%s --cluster` there")
-			:format(cancel, order.command)
+		return { "The new cluster has never started. " .. cancel,
+			("To go on instead, repeat the `%s --cluster` there"):format(order.command) }
 	end
 	step, command = create_again(run, f, found, order, successor or { backups = {} })
-	return ("No reachable node can bring the new cluster back. If it is lost, so is any write to it that no backup has. "
-		.. "%s%s"):format(step,
-		successor and "" or (". %s instead, but only if no client has used the new one"):format(cancel)), command
+	return { "No reachable node can bring the new cluster back. If it is lost, so is any write to it that no backup has. "
+		.. step, not successor and cancel .. " instead, but only if no client has used the new one" or nil }, command
 end
 
 return order_advice

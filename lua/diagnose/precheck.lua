@@ -18,6 +18,8 @@ local tables = require "util.tables"
 
 local precheck = {}
 
+precheck.TIMEOUT = 20 -- seconds that a caller allows for the checks
+
 ---@class Precheck
 ---@field kind "recovery"|"restore"
 ---@field node string?  on which the command must run; nil if that is this one

@@ -1,23 +1,25 @@
--- report.lua - what diagnose.lua found, as a text for a person and as one object.  Pure.
+-- The findings as the text that `diagnose` prints. Pure.
 -- SPDX-License-Identifier: MIT
 local advice = require "restore.advice"
+local attribution = require "report.attribution"
 local etcd = require "core.etcd"
-local json = require "core.json"
 local installer = require "etcd.storage.installer"
 local overview = require "report.status"
 local report = require "report.plan"
 local steps = require "diagnose.steps"
-local tables = require "util.tables"
 local terminal = require "util.terminal"
 
 local diagnosis = {}
-
--- As a text --------------------------------------------------------------------------------------
 
 local hex = etcd.hex
 
 local function printable(text)
 	return terminal.escape(report.clean(text))
+end
+
+-- Returns a text after a prefix. On a terminal it is wrapped, with a hanging indent.
+local function paragraph(prefix, text, width)
+	return terminal.wrap(attribution.words(printable(text)), prefix, width)
 end
 
 local function told_me(me)
@@ -69,7 +71,10 @@ local function describe_backups(backups)
 	return ("%d in %s%s"):format(backups.count, backups.store, backups.newest and ", newest " .. backups.newest.name or "")
 end
 
-local function told_journal(journal)
+---Returns what the journal records, as lines.
+---@param journal table
+---@return string[]
+function diagnosis.history(journal)
 	local list = {}
 	for _, asked in ipairs(journal.asked_remove) do
 		table.insert(list, ("this node requested the removal of member %s of cluster %s"):format(hex(asked.member_id),
@@ -82,73 +87,78 @@ local function told_journal(journal)
 	return list
 end
 
-local function told_survivor(one, d)
+local function told_survivor(one, d, rebuild)
 	local text = one.name or "this node"
 	if one.revision then
 		text = ("%s: revision %d, applied index %s, term %s"):format(text, one.revision, one.applied or "unknown",
 			one.term or "unknown")
 	else
 		text = ("%s: status unavailable: %s%s"):format(text, one.why,
-			(one.mine or d.step) and "" or ". Run `etcd-bootstrap diagnose` on that node")
+			(one.mine or rebuild.step) and "" or ". Run `etcd-bootstrap diagnose` on that node")
 	end
 	if one.log then text = text .. "; WAL: " .. told_log(one.log, d.facts.data_dir) end
 	return text
 end
 
--- The findings of a recording may lack `step`, and then their commands are unchecked.
-local function list_commands(lines, d, otherwise, command)
-	if d.step then
-		lines[#lines + 1] = d.step.first and printable("First, " .. d.step.first)
-		command = d.step.command
-	elseif d.cluster_command then
-		table.insert(lines, "    " .. printable(d.cluster_command))
-		table.insert(lines, "If that is refused because too few nodes respond, " .. otherwise)
+-- Returns the step that introduces the command of a recovery, and that command unless it has been checked.
+local function describe_recovery(f, rebuild)
+	local best, step = rebuild.survivors[1], rebuild.step
+	local condition = "only if most members have lost their data for good, "
+	if rebuild.moved then
+		condition = "only if most members cannot return to their registered peer URLs with their data, "
 	end
-	table.insert(lines, "    " .. printable(command))
+	for _, probe in pairs(f.probes) do condition = probe.passed_over and "" or condition end
+	local node = step and step.node or best and not rebuild.survivors[2] and best.name
+	if step and step.tied then node = ("the node with the newest WAL (on %s if all are equal)"):format(node) end
+	local text = ("%srun the command below on %s. It rebuilds the cluster from that node's data. Without --yes, it only "
+		.. "shows what may be lost"):format(condition, node or "the node with the highest WAL term and index")
+	local command = rebuild.recover or "etcd-bootstrap recover POLICY" -- older recordings lack it
+	return text, command, "make sure that they stay down, and run"
 end
 
-local function recommend_recovery(lines, d, number)
-	local condition, best = "only if most members have lost their data for good, ", d.survivors[1]
-	if d.moved then condition = "only if most members cannot return to their registered peer URLs with their data, " end
-	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
-	local node = d.step and d.step.node or best and not d.survivors[2] and best.name
-	if d.step and d.step.tied then node = ("the node with the newest WAL (on %s if all are equal)"):format(node) end
-	table.insert(lines, ("\n%s%srun the command below on %s. It rebuilds the cluster from that node's data. Without "
-		.. "--yes, it only shows what may be lost"):format(number, condition,
-		node and printable(node) or "the node with the highest WAL term and index"))
-	local command = d.recover or "etcd-bootstrap recover POLICY" -- older recordings lack it
-	list_commands(lines, d, "make sure that they stay down, and run", command)
-end
-
-local function recommend_restore(lines, d, number)
-	local reason = d.repeats_rollback and "This restore repeats the rollback that the backup store records"
-		or not d.survivors[1] and "No reachable node has data to recover from"
-		or d.damaged and not d.survivors[2] and "This node's data is damaged, and no other survivor is reachable"
-		or d.backup and ("Backup %s has better data than any reachable survivor"):format(d.backup.name)
-		or d.corrupt and "A CORRUPT alarm names the only reachable survivor"
+-- The same for a restore.
+local function describe_restore(rebuild, damaged)
+	local reason = rebuild.repeats_rollback and "This restore repeats the rollback that the backup store records"
+		or not rebuild.survivors[1] and "No reachable node has data to recover from"
+		or damaged and not rebuild.survivors[2] and "This node's data is damaged, and no other survivor is reachable"
+		or rebuild.backup and ("Backup %s has better data than any reachable survivor"):format(rebuild.backup.name)
+		or rebuild.corrupt and "A CORRUPT alarm names the only reachable survivor"
 		or "No reachable survivor has usable data"
 	local each_node = "stop the service on all nodes, run the command below on each, and start the service again"
-	table.insert(lines, ("\n%s%s. If the other members have lost their data for good, %s"):format(number, reason,
-		d.cluster_command and "run the command below on this node. Without --yes, it only shows what would be lost"
-			or each_node))
-	list_commands(lines, d, each_node, d.restore_command)
+	return ("%s. If the other members have lost their data for good, %s"):format(reason,
+		rebuild.cluster_command and "run the command below on this node. Without --yes, it only shows what would be lost"
+			or each_node), rebuild.restore_command, each_node
 end
 
-local function recommend(lines, d, number)
-	local step = d.step or { kind = d.restore_command and "restore" }
-	if d.risk then table.insert(lines, "\n" .. printable(d.risk)) end
-	if step.refusal then
-		table.insert(lines, "\n" .. printable(("No %s can run yet%s: %s"):format(step.kind,
-			step.node and step.node ~= d.facts.me.name and " on " .. step.node or "", step.refusal)))
-	elseif step.kind == "restore" then
-		recommend_restore(lines, d, number)
-	else
-		recommend_recovery(lines, d, number)
+-- Adds the survivors, and the last step: the recovery or restore. Without `step`, its commands are unchecked.
+local function tell_rebuild(lines, d, number, width)
+	local rebuild, step = d.recommendation, d.recommendation.step
+	local function say(prefix, text) table.insert(lines, paragraph(prefix, text, width)) end
+	local function command(text) table.insert(lines, "    " .. printable(text)) end
+	table.insert(lines, ("\nsurviving members of cluster %s%s:"):format(hex(rebuild.lost.id),
+		(rebuild.survivors[1] or {}).revision and ", highest reported revision first" or ""))
+	for _, one in ipairs(rebuild.survivors) do say("  ", told_survivor(one, d, rebuild)) end
+	if not rebuild.survivors[1] then say("  ", "none") end
+	if rebuild.store_problem then say("", "a backup may be newer: " .. rebuild.store_problem) end
+	if rebuild.risk then table.insert(lines, "\n" .. paragraph("", rebuild.risk, width)) end
+	table.insert(lines, "")
+	if step and step.refusal then
+		return say("", ("No %s can run yet%s: %s"):format(step.kind,
+			step.node and step.node ~= d.facts.me.name and " on " .. step.node or "", step.refusal))
 	end
-end
-
-local function advice_of(d)
-	return d.first_step and { d.first_step, table.unpack(d.advice) } or d.advice
+	local text, unchecked, otherwise
+	if step and step.kind == "restore" or not step and rebuild.restore_command then
+		text, unchecked, otherwise = describe_restore(rebuild, d.damaged)
+	else
+		text, unchecked, otherwise = describe_recovery(d.facts, rebuild)
+	end
+	say(number, text)
+	if step and step.first then say("", "First, " .. step.first) end
+	if not step and rebuild.cluster_command then
+		command(rebuild.cluster_command)
+		say("", "If that is refused because too few nodes respond, " .. otherwise)
+	end
+	command(step and step.command or unchecked)
 end
 
 local function describe_supervisor(say, status)
@@ -160,7 +170,7 @@ local function describe_supervisor(say, status)
 	end
 end
 
-local function tell_disk(say, d)
+local function tell_disk(say, d, brief)
 	local f = d.facts
 	say("node", told_me(f.me))
 	say("data", told_data(f.data_dir))
@@ -171,141 +181,65 @@ local function tell_disk(say, d)
 			f.data_dir.path or "DATA_DIR", d.asides, installer.ASIDES_KEPT))
 	end
 	if d.supervisor then describe_supervisor(say, d.supervisor) end
-	say("marker", told_marker(f))
+	if f.marker_configured or not brief then say("marker", told_marker(f)) end
 	if f.backups then say("backups", describe_backups(f.backups)) end
+	if brief and not (f.paused or f.pause_unknown) then return end
 	say("paused", f.pause_unknown and "unknown: " .. f.pause_unknown
 		or f.paused and ("yes (%s exists)"):format(d.pause) or "no")
-	for _, text in ipairs(told_journal(f.journal)) do say("history", text) end
+	for _, text in ipairs(diagnosis.history(f.journal)) do say("history", text) end
 end
 
-local function list_checks(lines, d, refer)
-	local rows = { { "TEST", "RESULT", "MEASUREMENT" } }
-	for _, check in ipairs(d.checks or {}) do -- a recording from before 0.8.0 has none
-		table.insert(rows, { table.concat({ check.name, check.subject and report.clean(check.subject) }, " "), check.result,
-			report.clean(refer(check.detail)) })
+local function list_checks(lines, checks, refer, all)
+	local rows, others = { { "TEST", "RESULT", "MEASUREMENT" } }, { ok = 0, ["not tested"] = 0 }
+	for _, check in ipairs(checks) do
+		if all or check.result == "failed" or check.stands_out then
+			table.insert(rows, { table.concat({ check.name, check.subject and report.clean(check.subject) }, " "),
+				check.result, report.clean(refer(check.detail)) })
+		else
+			others[check.result] = others[check.result] + 1
+		end
 	end
-	if rows[2] then table.insert(lines, table.concat(terminal.columns(rows), "\n") .. "\n") end
+	local shown = rows[2] and terminal.columns(rows) or {}
+	if #rows <= #checks then
+		table.insert(shown, ("%s: %d ok, %d not tested; --all shows everything"):format(rows[2] and "other tests" or "tests",
+			others.ok, others["not tested"]))
+	end
+	if shown[1] then table.insert(lines, table.concat(shown, "\n") .. "\n") end
 end
 
-local function tell_plan(lines, d, refer)
+local function tell_plan(lines, d, refer, brief)
 	local proposed = not d.turn.amendments and d.turn.plan or d.turn.proposed or {}
 	local is_built_in = proposed.row or proposed.action ~= d.turn.plan.action or d.facts.policy_error
 	local custom = is_built_in and "" or " (chosen by the policy's decide function)"
 	table.insert(lines, ("what `etcd-bootstrap run` would do now%s:"):format(custom))
 	for _, text in ipairs(report.telling(d.turn)) do table.insert(lines, "  " .. refer(text)) end
-	if not d.after then return end
+	if not d.after or brief and d.after.action == "start" then return end
 	table.insert(lines, "what `etcd-bootstrap finish` would do now:")
 	for _, text in ipairs(report.telling { plan = d.after }) do table.insert(lines, "  " .. refer(text)) end
 end
 
+---If there is nothing to do, the text also leaves out what only confirms that, such as the instances and the history.
+---@param d Findings
+---@param options {all: boolean?, width: integer?}?  all: leave out nothing; width: of the terminal
 ---@return string
-function diagnosis.text(d)
-	local lines, numbered, refer = {}, steps.number(d.steps or {})
-	if not d.steps then numbered = advice_of(d) end -- of a recording from before 0.8.0
-	tell_disk(function(label, text) table.insert(lines, ("%-8s %s"):format(label, printable(refer(text)))) end, d)
-	table.insert(lines, "\n" .. overview.text(d.facts, d.registered))
-	list_checks(lines, d, refer)
-	tell_plan(lines, d, refer)
+function diagnosis.text(d, options)
+	local all, width, verdict = (options or {}).all, (options or {}).width, d.verdict
+	local brief, lines, listed, refer = verdict.nothing and not all, {}, steps.distinct(verdict.steps or {})
+	local function say(prefix, text) table.insert(lines, paragraph(prefix, text, width)) end
+	tell_disk(function(label, text) table.insert(lines, ("%-8s %s"):format(label, printable(refer(text)))) end, d, brief)
+	local shown = brief and overview.clusters_text or overview.text
+	table.insert(lines, "\n" .. shown(d.facts, d.registered))
+	list_checks(lines, d.checks or {}, refer, all) -- a recording from before 0.8.0 has neither tests nor steps
+	tell_plan(lines, d, refer, brief)
 	table.insert(lines, "\nwhat to do:")
-	if d.nothing then table.insert(lines, "  " .. printable(d.nothing)) end
-	for _, text in ipairs(numbered) do table.insert(lines, "  " .. printable(text)) end
-	if d.policy_note then table.insert(lines, "  " .. printable(d.policy_note)) end
-	local changed = d.supervisor and d.supervisor.policy_changed
-	if changed then table.insert(lines, "  note: " .. printable(changed)) end
-	if d.lost then
-		table.insert(lines, ("\nsurviving members of cluster %s%s:"):format(hex(d.lost.id),
-			(d.survivors[1] or {}).revision and ", highest reported revision first" or ""))
-		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one, d))) end
-		if not d.survivors[1] then table.insert(lines, "  none") end
-		if d.store_problem then table.insert(lines, "a backup may be newer: " .. printable(d.store_problem)) end
-		recommend(lines, d, d.steps and ("%d. "):format(#numbered + 1) or "")
-	end
+	if verdict.nothing then say("  ", verdict.nothing) end
+	for number, text in ipairs(listed) do say(("  %d. "):format(number), text) end
+	for _, text in ipairs(verdict.steps and {} or verdict.advice) do say("  ", text) end
+	if d.policy_note then say("  ", d.policy_note) end
+	if d.supervisor and d.supervisor.policy_changed then say("  ", "note: " .. d.supervisor.policy_changed) end
+	if d.recommendation.lost then tell_rebuild(lines, d, verdict.steps and ("%d. "):format(#listed + 1) or "", width) end
+	if verdict.runbook then table.insert(lines, "\nrunbook: docs/" .. printable(verdict.runbook)) end
 	return table.concat(lines, "\n") .. "\n"
-end
-
--- The same as one object --------------------------------------------------------------------------
-
-local or_null, hex_or_null = report.or_null, report.hex
-
-local function extent(log)
-	return log and { committed = or_null(log.committed), index = log.index, term = log.term } or json.null
-end
-
-local function claim_object(claim)
-	if not claim then return json.null end
-	return { cluster_id = hex(claim.cluster_id), kind = claim.kind, member_id = hex(claim.member_id),
-		backup = claim.backup and claim.backup.name }
-end
-
-local function data_object(d)
-	local data = d.facts.data_dir
-	return {
-		asides = d.asides, claim = claim_object(data.claim), cluster_id = hex_or_null(data.cluster_id),
-		locked = data.locked, log = extent(d.log), member_id = hex_or_null(data.member_id), path = or_null(data.path),
-		state = data.state, unused = data.unused, why = report.clean(data.why),
-	}
-end
-
-local function marker_object(f)
-	local m = f.marker
-	return {
-		cluster_id = hex_or_null(m and m.cluster_id), configured = f.marker_configured, confirmed = m ~= nil and m.confirmed,
-		unknown = f.marker_unknown and report.clean(f.marker_unknown) or json.null,
-	}
-end
-
-local function survivor_objects(d)
-	local list = json.list {}
-	for i, one in ipairs(d.survivors or {}) do
-		list[i] = {
-			applied = or_null(one.applied), client_url = or_null(one.client_url), log = extent(one.log),
-			me = one.mine, member = hex_or_null(one.member_id), name = or_null(one.name),
-			revision = or_null(one.revision), term = or_null(one.term), why = report.clean(one.why or ""),
-		}
-	end
-	return list
-end
-
-local function restore_object(r)
-	if not r then return json.null end
-	local machines = json.list {}
-	for i, one in ipairs(r.machines) do machines[i] = { commands = json.list(one.commands), name = one.name } end
-	return {
-		cluster_id = hex(r.cluster_id), file = r.file, machines = machines, snapshot = json.list(r.snapshot),
-		token = r.token,
-	}
-end
-
-local function cleaned(texts)
-	local list = json.list {}
-	for i, text in ipairs(texts) do list[i] = report.clean(text) end
-	return list
-end
-
-local function check_objects(d)
-	local list = json.list {}
-	for i, check in ipairs(d.checks or {}) do
-		list[i] = { name = check.name, subject = or_null(check.subject and report.clean(check.subject)),
-			result = check.result, detail = report.clean(check.detail) }
-	end
-	return list
-end
-
----@return string one line
-function diagnosis.json(d)
-	local o = overview.object(d.facts, d.registered, d.problems or {})
-	o.advice, o.data_dir, o.journal = cleaned(advice_of(d)), data_object(d), cleaned(told_journal(d.facts.journal))
-	o.marker = marker_object(d.facts)
-	o.plan, o.row = report.plan_object(d.turn), or_null(d.turn.plan.row)
-	o.lost, o.survivors, o.restore = hex_or_null(d.lost and d.lost.id), survivor_objects(d), restore_object(d.restore)
-	o.recover, o.restore_command = or_null(d.recover), d.restore_command
-	o.cluster_command, o.checks = d.cluster_command or d.cluster_attempt, check_objects(d)
-	o.supervise = d.supervisor and tables.copy(d.supervisor)
-	if o.supervise then o.supervise.problems = nil end -- they are part of the advice
-	o.command_risk = d.risk and report.clean(d.risk)
-	o.next_step = d.step and { command = d.step.command, first = d.step.first, node = d.step.node,
-		refusal = d.step.refusal and report.clean(d.step.refusal) }
-	return json.encode(o) .. "\n"
 end
 
 return diagnosis

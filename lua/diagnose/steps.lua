@@ -3,19 +3,37 @@
 local advice = require "report.advice"
 local attribution = require "report.attribution"
 local clusters = require "facts.clusters"
+local declared = require "report.causes"
 local health = require "report.health"
 local problems = require "report.problems"
 local step_list = require "util.step_list"
 local tables = require "util.tables"
 
+---@class VerdictInput
+---@field facts SurveyFacts
+---@field turn Turn
+---@field after Plan?
+---@field damaged boolean
+---@field recommendation Recommendation
+---@field problems Problem[]
+---@field checks Check[]
+---@field causes FoundCause[]
+
+---@class Verdict
+---@field advice string[]  one line for each problem or cause
+---@field steps string[]?  the same as steps; a recording from before 0.8.0 has none
+---@field nothing string?  says that there is nothing to do; it is also the first line of `advice`
+---@field runbook string?  the page below docs/ for the first step, if there is something to do
+
 local steps = {}
 
+local NODE_RUNBOOK = "runbooks/node-will-not-join.md"
 local START_ALL = "start the service on every node: this node still has its data, and starting loses nothing"
 
 -- Returns whether this node's data would start, and every node exists but shows no sign of a running service.
 local function is_stopped_everywhere(f, d)
-	return d.lost and d.turn.action == "start" and not d.damaged and not f.data_dir.locked
-		and not (d.supervisor or {}).running and not (f.host or {}).unit
+	return d.recommendation.lost and d.turn.action == "start" and not d.damaged and not f.data_dir.locked
+		and not (f.supervisor or {}).running and not (f.host or {}).unit
 		and not tables.any(f.probes, function(probe) return probe.verdict ~= "refused" or probe.incomplete end)
 		and not tables.find(f.inventory and f.inventory.instances, "state", "dead")
 end
@@ -24,7 +42,7 @@ end
 local function is_data_at_stake(f, d)
 	local data = f.data_dir
 	local departed = f.cluster and data.member_id and not clusters.listed(f.cluster, data.member_id)
-	return d.first_step or d.damaged or data.state == "damaged" or data.incomplete or departed
+	return d.recommendation.first_steps or d.damaged or data.state == "damaged" or data.incomplete or departed
 		or f.successor or f.superseded_by or f.order or f.fork or f.twin
 end
 
@@ -68,7 +86,7 @@ local function order(d, causes)
 		elseif not is_explained(problem, causes) then
 			table.insert(ranked, { RANKS[problem.severity], problem })
 		elseif problem.cause == "no-quorum" then -- its advice gives way, but it must still be said
-			table.insert(ranked, { RANKS.warning, { detail = problem.detail } })
+			table.insert(ranked, { RANKS.warning, { detail = problem.detail, runbook = declared.of(problem).runbook } })
 		end
 	end
 	for rank = 1, RANKS.notice do
@@ -79,7 +97,7 @@ end
 
 -- For a report in which no problem or cause needs a step: returns a step after all, or else that there is none.
 local function conclude(f, d)
-	local failed, status = {}, d.supervisor or {}
+	local failed, status = {}, f.supervisor or {}
 	for _, check in ipairs(d.checks) do
 		if check.result == "failed" and not tables.contains(failed, check.name) then table.insert(failed, check.name) end
 	end
@@ -94,16 +112,8 @@ local function conclude(f, d)
 		or "nothing: no problem is visible from this node"
 end
 
--- The recommendation gives its advice as a text.
-local function parse(text)
-	local parts = attribution.steps(text)
-	if parts[2] then parts[1] = parts[1] .. ". " .. table.remove(parts, 2) end
-	return parts
-end
-
 -- The first step stays with the description of its problem.
 local function split(entry)
-	if entry.code == "peer-stopped" then return parse(entry.detail) end
 	if not entry.advice then return attribution.cut(entry.detail, entry.steps) end
 	local parts = step_list.from(entry)
 	parts[1] = problems.line { detail = entry.detail, advice = parts[1] }
@@ -114,32 +124,38 @@ local function needs_step(entry)
 	return entry.severity ~= "notice" or entry.cause == "not-started"
 end
 
----Returns the advice as one line for each problem or cause, and as steps, which include `d.first_step`. If there is
----nothing to do, the third result says so, and is also the first of the lines.
----@param d table  the findings, with their problems and checks
----@param causes FoundCause[]
----@return string[] lines, string[] steps, string? nothing
-function steps.of(d, causes)
-	local f, entries, first, nothing = d.facts, order(d, without_inferences(causes)), nil, nil
-	if is_stopped_everywhere(f, d) and not (health.is_single_node(f) and tables.find(causes, "stage", "node")) then
+-- Returns the runbook of the first entry that needs a step.
+local function runbook_of(entries)
+	local entry = tables.filter(entries, needs_step)[1] or entries[1] or {}
+	return entry.runbook or entry.code and declared.of(entry).runbook
+		or entry.stage and NODE_RUNBOOK .. "#faults-outside-etcd" or NODE_RUNBOOK
+end
+
+---@param d VerdictInput
+---@return Verdict
+function steps.of(d)
+	local f, recommended, first, nothing = d.facts, d.recommendation.first_steps, nil, nil
+	local entries = order(d, without_inferences(d.causes))
+	local runbook = d.recommendation.first_runbook or runbook_of(entries)
+	if is_stopped_everywhere(f, d) and not (health.is_single_node(f) and tables.find(d.causes, "stage", "node")) then
 		first = START_ALL
-	elseif not d.first_step and not tables.any(entries, needs_step) then
+	elseif not recommended and not tables.any(entries, needs_step) then
 		first, nothing = conclude(f, d)
 	end
 	if first then table.insert(entries, 1, { detail = first }) end
-	local lines, list = { nothing }, d.first_step and parse(d.first_step) or {}
+	local lines, list = { recommended and step_list.text(recommended) or nothing }, step_list.of(recommended)
 	for _, entry in ipairs(entries) do
 		table.insert(lines, problems.line(entry))
 		for _, step in ipairs(split(entry)) do table.insert(list, step) end
 	end
-	return lines, list, nothing
+	return { advice = lines, steps = list, nothing = nothing, runbook = not nothing and runbook or nil }
 end
 
----Numbers the steps, and leaves out those that repeat. A command that has been given is replaced by the number of its
----step. The second result does the same to the rest of the report.
+---Leaves out the steps that repeat. A command that has been given is replaced by the number of its step. The second
+---result does the same to the rest of the report.
 ---@param list string[]
 ---@return string[], fun(text: string): string
-function steps.number(list)
+function steps.distinct(list)
 	local lines, seen, given = {}, {}, {}
 	local function reference(command)
 		return given[command] and ("the command of step %d"):format(given[command])
@@ -148,11 +164,11 @@ function steps.number(list)
 		local number = not seen[step] and #lines + 1
 		seen[step] = true
 		if number then
-			lines[number] = ("%d. %s"):format(number, attribution.replace_commands(step, function(command)
+			lines[number] = attribution.replace_commands(step, function(command)
 				local earlier = given[command] == number and "that command" or reference(command)
 				given[command] = given[command] or number
 				return earlier
-			end))
+			end)
 		end
 	end
 	return lines, function(text) return attribution.replace_commands(text, reference) end

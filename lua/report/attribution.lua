@@ -130,6 +130,25 @@ function attribution.replace_commands(text, replace)
 	end))
 end
 
+-- Returns the position at which the command ends that a word begins. A script may write ours without backticks.
+local function end_of_command(text, from)
+	local after = text:match("^[^ `]*`[^`]*`()", from)
+	if after or not text:find("^%(?etcd%-bootstrap %l", from) then return after end
+	return text:find("[,;.)] ", from) or #text
+end
+
+---Splits a text at the spaces where a line may be broken, which is never inside a command.
+---@param text string
+---@return string[]
+function attribution.words(text)
+	local words, from = {}, 1
+	while from <= #text + 1 do
+		local space = text:find(" ", end_of_command(text, from) or from, true) or #text + 1
+		words[#words + 1], from = text:sub(from, space - 1), space + 1
+	end
+	return words
+end
+
 ---Returns the commands that a text advises without naming the policy, which a script does not know.
 ---@param text string
 ---@param path string  of the policy, as a shell word

@@ -236,13 +236,7 @@ end
 
 local SEVERITY_COLOURS = { critical = "red", warning = "yellow", notice = "yellow" }
 
----@param f SurveyFacts
----@param registered Registered[]?
----@param paint terminal.Paint?
----@param found Problem[]?  to print after the tables
----@return string
-function overview.text(f, registered, paint, found)
-	f, paint = overview.matched(f), paint or terminal.plain
+local function instance_lines(f, paint)
 	local lines = terminal.columns(instance_table(f), paint)
 	local function add(line, colour) lines[#lines + 1] = paint(line, colour) end
 	if not f.inventory then
@@ -252,7 +246,12 @@ function overview.text(f, registered, paint, found)
 			.. one_line(f.inventory.why or "the provider did not return `complete = true`"), "yellow")
 	end
 	if f.unlisted_host then add "this host is not one of the instances; run `diagnose` and any repair on a node" end
-	add ""
+	return lines
+end
+
+local function cluster_lines(f, registered, paint, found)
+	local lines = {}
+	local function add(line, colour) lines[#lines + 1] = paint(line, colour) end
 	for _, cluster in ipairs(f.clusters) do
 		add(cluster_line(f, cluster, paint) .. overview.ownership(f, cluster))
 		local rows = lacks_members(f, cluster) and {} or terminal.columns(member_table(f, cluster), paint)
@@ -276,7 +275,26 @@ function overview.text(f, registered, paint, found)
 		if not causes.of(problem).in_tables then add(one_line(problem.detail), SEVERITY_COLOURS[problem.severity]) end
 		if problem.advice then add("  next step: " .. one_line(problem.advice)) end
 	end
-	return table.concat(lines, "\n") .. "\n"
+	return lines
+end
+
+---@param f SurveyFacts
+---@param registered Registered[]?
+---@param paint terminal.Paint?
+---@param found Problem[]?  to print after the tables
+---@return string
+function overview.text(f, registered, paint, found)
+	f, paint = overview.matched(f), paint or terminal.plain
+	return ("%s\n\n%s\n"):format(table.concat(instance_lines(f, paint), "\n"),
+		table.concat(cluster_lines(f, registered, paint, found), "\n"))
+end
+
+---Like overview.text, without the instances.
+---@param f SurveyFacts
+---@param registered Registered[]?
+---@return string
+function overview.clusters_text(f, registered)
+	return table.concat(cluster_lines(overview.matched(f), registered, terminal.plain), "\n") .. "\n"
 end
 
 return overview

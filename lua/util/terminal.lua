@@ -1,4 +1,4 @@
--- terminal.lua - prepares text for a terminal: escaping, colour and aligned columns.
+-- terminal.lua - prepares text for a terminal: escaping, colour, wrapping and aligned columns.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local proc = require "core.proc"
@@ -35,6 +35,28 @@ end
 function terminal.painter()
 	local wanted = proc.isatty(1) and (os.getenv "NO_COLOR" or "") == "" and os.getenv "TERM" ~= "dumb"
 	return wanted and terminal.coloured or terminal.plain
+end
+
+---Returns the columns of the terminal at stdout, or nil if stdout is not a terminal. COLUMNS overrides its size.
+---@return integer?
+function terminal.width()
+	if not proc.isatty(1) then return nil end
+	local given = math.tointeger(tonumber(os.getenv "COLUMNS" or ""))
+	return given and given > 0 and given or proc.columns(1) or 80
+end
+
+---Fills lines with words after a prefix, with a hanging indent. A word that is too long gets a line of its own.
+---@param words string[]
+---@param prefix string
+---@param width integer?  nil for one line
+---@return string
+function terminal.wrap(words, prefix, width)
+	local lines, room = {}, (width or math.huge) - #prefix
+	for _, word in ipairs(words) do
+		local longer = lines[1] and lines[#lines] .. " " .. word
+		if longer and (utf8.len(longer) or #longer) <= room then lines[#lines] = longer else lines[#lines + 1] = word end
+	end
+	return prefix .. table.concat(lines, "\n" .. (" "):rep(#prefix))
 end
 
 local function text_of(cell)

@@ -96,10 +96,10 @@ describe("commands", function()
 		["report.permissions"] = { unreadable_credentials = function() return says.unreadable end },
 		["diagnose.findings"] = { examine = function(_, turn)
 			note("examine " .. turn.plan.action)
-			return {}
+			return { recommendation = {}, verdict = {} }
 		end },
 		["cli.policy_note"] = function() end,
-		["diagnose.report"] = { json = function() return "{}\n" end, text = function() return "found\n" end },
+		["diagnose.report"] = { text = function() return "found\n" end },
 	}
 	for _, name in ipairs { "reconcile.runs", "reconcile.boot", "cli.survey", "operations.takeover" } do fakes[name] = fresh(name, fakes) end
 	local runs = fakes["reconcile.runs"]

@@ -167,11 +167,11 @@ describe("the steps of diagnose", function()
 		assert.same({ 'x; it said "No. If so"' }, of 'it said "No. If so"')
 	end)
 
-	it("are numbered, and give no command twice", function()
-		local lines, refer = steps.number { "run `df -i`, and run `df -i` again", "set `a b`", "set `a b`",
+	it("do not repeat, and give no command twice", function()
+		local lines, refer = steps.distinct { "run `df -i`, and run `df -i` again", "set `a b`", "set `a b`",
 			"run `df -i` on c", "use `etcd-bootstrap resume`, and `a b`" }
-		assert.same({ "1. run `df -i`, and run that command again", "2. set `a b`", "3. run the command of step 1 on c",
-			"4. use `etcd-bootstrap resume`, and `a b`" }, lines)
+		assert.same({ "run `df -i`, and run that command again", "set `a b`", "run the command of step 1 on c",
+			"use `etcd-bootstrap resume`, and `a b`" }, lines)
 		assert.equal("wait for the command of step 4", refer "wait for `etcd-bootstrap resume`")
 	end)
 end)

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
 local fresh = require "spec.support.fresh"
+local recorded_findings = require "diagnose.recorded_findings"
 
 describe("diagnose", function()
 	local f, run, place
@@ -23,9 +24,11 @@ describe("diagnose", function()
 			backup = function() return backup end, history = function() return { clusters = {} } end,
 			is_corrupt = function() return false end, may_have_data = function() return true end,
 		}, ["diagnose.precheck"] = { recovery = function() return { kind = "recovery" } end } }
-		stubs["diagnose.recommendation"] = fresh("diagnose.recommendation", stubs)
+		stubs["diagnose.precheck"].TIMEOUT = 20
+		for name in ("extra_facts lost_quorum recommendation"):gmatch "%S+" do stubs["diagnose." .. name] = fresh("diagnose." .. name, stubs) end
 		local module = fresh("diagnose.findings", stubs)
-		return module.examine(run, { facts = f, action = action, plan = { action = action or "wait", reason = "it waits" } }, {})
+		return recorded_findings.flatten(
+			module.examine(run, { facts = f, action = action, plan = { action = action or "wait", reason = "it waits" } }, {}))
 	end
 
 	it("says that nothing is wrong if the problems are only notices", function()

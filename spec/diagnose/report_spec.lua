@@ -3,15 +3,17 @@
 local build = require "spec.support.build"
 local diagnosis = require "diagnose.report"
 local json = require "core.json"
+local json_report = require "diagnose.json_report"
 local overview = require "report.status"
+local recorded_findings = require "diagnose.recorded_findings"
 
 -- What was found on machine a of three, with more fields of the diagnosis and of its facts.
 local function found(more, facts)
 	local f = build.with(build.facts("a", "abc"), facts)
 	f.data_dir = build.with({ state = "empty", path = "/d", why = "", unused = false, locked = false }, facts and facts.data_dir)
 	local turn = { facts = f, plan = { action = "wait", reason = "b is silent", row = 19 }, action = "wait" }
-	return build.with({ facts = f, turn = turn, asides = 0, advice = { "start b" }, steps = { "start b" },
-		survivors = {}, pause = "pause: /x" }, more)
+	return recorded_findings.restore(build.with({ facts = f, turn = turn, asides = 0, advice = { "start b" }, steps = { "start b" },
+		survivors = {}, pause = "pause: /x" }, more))
 end
 
 local function says(d, ...)
@@ -107,8 +109,14 @@ It rebuilds the cluster from that node's data. Without --yes, it only shows what
 		says(found(LOST, { probes = probes }), "\n2. run the command below on the node")
 	end)
 
+	it("prints the first step of an older recording, which is not part of its advice", function()
+		local d = found { first_step = "mount it", steps = false }
+		says(d, "what to do:\n  mount it\n  start b\n")
+		assert.same({ "mount it", "start b" }, json.decode(json_report.of(d)).advice)
+	end)
+
 	it("is the same for programs", function()
-		local o = json.decode(diagnosis.json(found(build.with({ log = { index = 5, term = 2, committed = "4" } }, LOST),
+		local o = json.decode(json_report.of(found(build.with({ log = { index = 5, term = 2, committed = "4" } }, LOST),
 			{ marker_configured = true, marker = { cluster_id = "255", confirmed = false, founder = "b" },
 				data_dir = { state = "member", member_id = "10", cluster_id = "255" } })))
 		assert.same({ "ff", 19, { "start b" } }, { o.lost, o.row, o.advice })
@@ -120,7 +128,7 @@ It rebuilds the cluster from that node's data. Without --yes, it only shows what
 		assert.same({ applied = "9", client_url = build.client "b", log = json.null, member = "66", name = "b", revision = 7, term = "2", why = "" },
 			o.survivors[1])
 		assert.same({ true, "etcd is off", { committed = json.null, index = 5, term = 1 } }, { o.survivors[3].me, o.survivors[3].why, o.survivors[3].log })
-		o = json.decode(diagnosis.json(found(nil, { data_dir = { claim = { kind = "join", cluster_id = "255", member_id = "10" } } })))
+		o = json.decode(json_report.of(found(nil, { data_dir = { claim = { kind = "join", cluster_id = "255", member_id = "10" } } })))
 		assert.same({ json.null, json.null, {}, json.null }, { o.lost, o.restore, o.survivors, o.data_dir.member_id })
 		assert.same({ cluster_id = "ff", kind = "join", member_id = "a" }, o.data_dir.claim)
 	end)

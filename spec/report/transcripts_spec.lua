@@ -1,5 +1,4 @@
--- The output of `diagnose` for each cause, without the tests that have not failed. REWRITE=1 regenerates the transcripts
--- instead of comparing them.
+-- The output of `diagnose` for each cause. REWRITE=1 regenerates the transcripts instead of comparing them.
 --
 -- transcripts/CAUSE.txt has one or more cases. Each is a line "## TITLE", a situation as spec/support/diagnosis.lua
 -- describes it, a line "----", and the result.
@@ -25,16 +24,14 @@ local function summary(problems)
 	return table.concat(codes, ", ")
 end
 
-local function without_passed_tests(text)
-	return (text:gsub("\nTEST [^\n]*\n(.-\n)\n", function(rows)
-		local failed = rows:gsub("[^\n]*\n", function(row) return row:find "  failed  " and row:gsub("  +", "  ") or "" end)
-		return failed == "" and "\n" or "\n" .. failed .. "\n"
-	end))
+-- A new test would otherwise change every transcript.
+local function without_count(text)
+	return (text:gsub("tests: %d+ ok, %d+ not tested", "tests: N ok, N not tested"))
 end
 
 describe("diagnose", function()
 	it("still lists the problems if choosing a recovery raises an error", function()
-		local broken = stub(require "diagnose.recommendation", "add", function() error "it broke" end)
+		local broken = stub(require "diagnose.recommendation", "of", function() error "it broke" end)
 		finally(function() broken:revert() end)
 		local text, problems = diagnosis.run { answers = { a = "no-quorum", b = "refused", c = "refused" } }
 		assert.equal("critical no-quorum, warning internal-error", summary(problems))
@@ -49,7 +46,7 @@ describe("the transcript of diagnose", function()
 			local parts = {}
 			for i, case in ipairs(cases_of(assert(fs.read(path)))) do
 				local text, problems = diagnosis.run(case.situation)
-				text = without_passed_tests(text)
+				text = without_count(text)
 				assert(tables.find(problems, "cause", cause), ("%s: the problems are: %s"):format(case.title, summary(problems)))
 				parts[i] = ("## %s\n%s----\nproblems: %s\n\n%s"):format(case.title, case.source, summary(problems), text)
 			end

@@ -6,7 +6,7 @@
 --   policy      keys of the policy
 --   default_policy  the path of the default policy, if that is another
 --   http        JSON responses by URL. A serving etcd also reports its status, and all else refuses the connection
---   json        pass --json
+--   json, all   pass --json or --all
 --   measured    by test module, what replaces its measurements, which by default agree with the probes
 --   files       the contents of further files, by their path in the data directory
 -- SPDX-License-Identifier: MIT
@@ -30,7 +30,7 @@ local wal_log = require "spec.support.wal_log"
 
 local diagnosis = {}
 
-local OWN_OPTIONS = tables.set "host supervisor policy default_policy http json files measured"
+local OWN_OPTIONS = tables.set "host supervisor policy default_policy http json all files measured"
 local APPLIED, REVISION = 10, 7
 
 local function overlay(defaults, given)
@@ -137,7 +137,7 @@ local function replace(target, key, value)
 	return setmetatable({}, { __close = function() target[key] = original end })
 end
 
----Returns the text that `diagnose` prints, its problems, and all its findings.
+---Returns the text that `diagnose` prints, its problems, and its findings as a recording has them.
 function diagnosis.run(situation)
 	local root, f, text, found = scratch.new { in_memory = true }, facts_of(situation), "", nil
 	local _ <close> = setmetatable({}, { __close = function() root:remove() end })
@@ -156,7 +156,7 @@ function diagnosis.run(situation)
 	local _ <close> = replace(rebuild, "tools", function() return "etcd" end)
 	local _ <close> = replace(etcdutl, "find", function() return "etcdutl" end)
 	local _ <close> = replace(io, "stdout", { write = function(_, more) text = text .. more end })
-	command(policy, { json = situation.json, overrides = {},
+	command(policy, { json = situation.json, all = situation.all, overrides = {},
 		observers = { { diagnosed = function(all) found = all end } } })
 	return text:gsub(root.dir:gsub("%p", "%%%0"), ""), found.problems, found
 end

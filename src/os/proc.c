@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -514,6 +515,18 @@ static int proc_isatty(lua_State *L)
 	return 1;
 }
 
+/* proc.columns(fd) -> integer | nil   (nil unless fd is a terminal that knows its size) */
+static int proc_columns(lua_State *L)
+{
+	struct winsize size;
+
+	if (ioctl((int)luaL_checkinteger(L, 1), TIOCGWINSZ, &size) == 0 && size.ws_col > 0)
+		lua_pushinteger(L, size.ws_col);
+	else
+		lua_pushnil(L);
+	return 1;
+}
+
 int luaopen_core_proc(lua_State *L)
 {
 	static const luaL_Reg methods[] = {
@@ -524,6 +537,7 @@ int luaopen_core_proc(lua_State *L)
 		{ NULL, NULL },
 	};
 	static const luaL_Reg functions[] = {
+		{ "columns", proc_columns },
 		{ "exec", proc_exec },
 		{ "ignore_stray_signals", proc_ignore_stray_signals },
 		{ "isatty", proc_isatty },

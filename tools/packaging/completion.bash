@@ -60,7 +60,7 @@ _etcd_bootstrap() {
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	status,*,-*) offers='--json --timeout --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
 	plan,*,-*) offers='--explain --facts --json --timeout --output --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
-	diagnose,*,-*) offers='--json --timeout --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
+	diagnose,*,-*) offers='--all --json --timeout --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
 	endpoints,*,-*) offers='--format --timeout --set --path --log-level --log-format --help' kind='' ;;
 	leave,*,-*) offers='--if-surplus --timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
 	evict,*,-*) offers='--member --timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;

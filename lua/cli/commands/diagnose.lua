@@ -1,10 +1,12 @@
 -- diagnose.lua - the `diagnose` command: explains what is wrong and how to recover.
 -- SPDX-License-Identifier: MIT
-local diagnosis = require "diagnose.report"
 local findings = require "diagnose.findings"
+local json_report = require "diagnose.json_report"
 local observers = require "reconcile.observers"
 local policy_note = require "cli.policy_note"
 local reconcile = require "reconcile.reconcile"
+local recorded_findings = require "diagnose.recorded_findings"
+local report = require "diagnose.report"
 local survey = require "cli.survey"
 local terminal = require "util.terminal"
 
@@ -19,8 +21,11 @@ return function(policy, options, policy_error)
 	turn = turn or { facts = f, plan = { action = "fail", reason = why }, action = "fail" }
 	local found = findings.examine(run, turn, registered)
 	found.policy_note = policy_note(run.policy, found)
-	if options.replayed then found = options.replayed.findings(found) end
-	observers.notify(options.observers, "diagnosed", found)
-	io.stdout:write(options.json and diagnosis.json(found) or terminal.escape_lines(diagnosis.text(found)))
+	if options.replayed then
+		found = recorded_findings.restore(options.replayed.findings(recorded_findings.flatten(found)))
+	end
+	observers.notify(options.observers, "diagnosed", recorded_findings.flatten(found))
+	io.stdout:write(options.json and json_report.of(found)
+		or terminal.escape_lines(report.text(found, { all = options.all, width = terminal.width() })))
 	return status
 end

@@ -49,6 +49,7 @@ local function describe(measured, view)
 			unit.restarts > 0 and (", after %s"):format(plan.count(unit.restarts, "automatic restart")) or "")
 	end
 	table.insert(parts, status.unresponsive and "the supervisor does not respond"
+		or status.running and status.state == "person" and "the supervisor is waiting for an operator"
 		or status.running and "the supervisor is in state " .. status.state or "no supervisor is running")
 	table.insert(parts, view.standby and "this node is a standby"
 		or measured.suspended[1] and ("process %d is suspended"):format(measured.suspended[1].pid)
