@@ -60,6 +60,21 @@ describe("etcd-bootstrap test", function()
 		assert.same({ 0, true }, { r.status, r.stdout:find("ok 1 - is there", 1, true) ~= nil })
 	end)
 
+	it("gives a spec or a script its own module that is named like a private one, and the engine its own", function()
+		for _, name in ipairs { "script/check", "script/source", "util/tables", "lint/lint" } do
+			here:write(name .. ".lua", "return { mine = true }")
+		end
+		local body = [[
+			assert(require "script.check".mine and select(2, pcall(require, "util.tables")).mine)
+			assert(require "providers.static" { "10.0.0.1", self = "10.0.0.1" })
+			assert(require "script.source".mine and require "lint.lint" == require "lint.lint")]]
+		here:write("p_spec.lua", ("it('works', function() %s end)"):format(body))
+		local r = call {}
+		assert.matches("1 success / 0 failures / 0 errors", r.stdout, 1, true)
+		r = assert(proc.run { "env", "-C", here.dir, BINARY, "lua", here:write("main.lua", body), timeout = 20 })
+		assert.same({ 0, "" }, { r.status, r.stderr })
+	end)
+
 	it("runs under plain busted with the file that `modules --busted` prints", function()
 		local function shell(script)
 			return assert(proc.run { "sh", "-c", 'cd "$0" && ' .. script, here.dir, BINARY, timeout = 120 })
