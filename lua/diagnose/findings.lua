@@ -27,7 +27,9 @@ local supervised = require "reconcile.supervised"
 local survivors = require "restore.recovery.survivors"
 local tls = require "report.tls"
 
----@class Findings  A recording keeps them as recorded_findings.lua describes, so a replay may lack a new field.
+---To report something more, add a field here, set it in `examine`, and print it in report.lua and json_report.lua. A
+---recording keeps every field by itself, so an older one lacks the new field; see recorded_findings.lua.
+---@class Findings
 ---@field turn Turn  what `run` would do
 ---@field facts SurveyFacts
 ---@field registered Registered[]
@@ -77,14 +79,18 @@ local function own_detector(run, recommended)
 	end
 end
 
--- Returns the cluster that has lost quorum, unless an election, a replacement, an obstacle to the probes or a
--- scale-down explains what this node sees.
+-- Returns the cluster that has lost quorum, unless something else explains what this node sees. Only a lost cluster
+-- gets a recovery, or the advice to start every node.
 ---@return LostCluster?
 local function find_lost(f)
-	local hidden = next(f.probes) and clusters.obstacle(f) or ports.hide_quorum(f) or tls.hides_quorum(f)
-		or node.is_hung(f, f.supervisor) and not f.clusters[1]
-	local lost = not (f.electing or f.successor or f.order or hidden) and survivors.lost(f) or nil
-	return lost and not missing_instances.are_scaled_away(f, lost) and lost or nil
+	if f.electing then return nil end
+	if f.successor or f.order then return nil end -- it is being replaced
+	if next(f.probes) and clusters.obstacle(f) then return nil end -- the probes fail for a reason on this node
+	if ports.hide_quorum(f) or tls.hides_quorum(f) then return nil end
+	if node.is_hung(f, f.supervisor) and not f.clusters[1] then return nil end
+	local lost = survivors.lost(f)
+	if lost and missing_instances.are_scaled_away(f, lost) then return nil end
+	return lost
 end
 
 -- The policy cannot know whose process has the lock. If TLS fails, its plan already says why etcd does not respond.

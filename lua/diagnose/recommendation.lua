@@ -1,10 +1,7 @@
 -- What `diagnose` recommends if data is at stake. All other advice comes from the problems and the tests.
 --
---	Situation                                       Recommendation
---	this node must join a cluster that has quorum   first_steps
---	this node or a peer has stopped for an order    that order's next steps, from order_advice.lua
---	no node has data, and there is a backup         first_steps, with a restore
---	quorum is lost                                  a recovery or a restore, from lost_quorum.lua
+-- Each situation has a function that returns a whole recommendation, or nil if it does not apply. The first that
+-- applies is used; to add one, put its function into the chain in `recommendation.of`.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
@@ -25,7 +22,7 @@ local task = require "util.task"
 ---@field waits boolean  the plan of `run` is to wait
 
 ---@class Recommendation : Rebuild  It is empty if no data is at stake.
----@field first_steps string[]?  come before all other advice
+---@field first_steps string[]?  come before all other advice, so the report no longer says "nothing"
 ---@field wait_steps string[]?  replace the advice of the plan that waits
 ---@field stopped_peer {detail: string, steps: string[]}?  a peer has stopped for an order
 ---@field first_runbook string?  replaces the runbook of the first problem
@@ -42,29 +39,31 @@ local function find_stopped_peer(run, f)
 	end
 end
 
--- (waits) Advises on an order for which this node or a peer has stopped. The second result says whether the order has
--- a next step, which then explains any loss of quorum.
----@param situation DataSituation
----@return Recommendation?, boolean?
-local function during_order(run, f, situation)
+---@class OrderInProgress  This node or a peer has stopped for `restore --cluster` or `recover --cluster`.
+---@field steps string[]?  what comes next, if that is known
+---@field command string?  the one with --cluster in those steps
+---@field stopped_peer {detail: string, steps: string[]}?  unless it is this node that has stopped
+
+-- (waits)
+---@return OrderInProgress?
+local function find_order(run, f)
 	local peer, order = find_stopped_peer(run, f)
 	if not peer and (not f.order or f.cluster or clusters.works(f, f.order.successor)) then return nil end
 	order = order or order_file.binding(run.state, f.data_dir)
 	if not order then return nil end
 	local steps, command = task.within(precheck.TIMEOUT, order_advice.of, run, f, order)
-	---@type Recommendation
-	local advised = { cluster_command = steps and command }
-	if peer then
-		advised.stopped_peer = {
-			detail = ("node %s has stopped for `%s --cluster` on node %s"):format(peer, order.command, order.node),
-			steps = steps or { ("Continue with `etcd-bootstrap diagnose` on %s"):format(peer) } }
-	elseif situation.waits then
-		advised.wait_steps = steps
-	else
-		advised.first_steps = steps
-	end
-	advised.first_runbook = steps and "guides/restore.md"
-	return advised, steps ~= nil
+	return { steps = steps, command = steps and command, stopped_peer = peer and {
+		detail = ("node %s has stopped for `%s --cluster` on node %s"):format(peer, order.command, order.node),
+		steps = steps or { ("Continue with `etcd-bootstrap diagnose` on %s"):format(peer) } } }
+end
+
+-- The steps stand only once: with the stopped peer, with the plan that waits, or else on their own.
+---@param order OrderInProgress?
+---@param situation DataSituation
+---@return Recommendation?
+local function during_order(order, situation)
+	return order and order.steps and { cluster_command = order.command, first_runbook = "guides/restore.md",
+		first_steps = not (order.stopped_peer or situation.waits) and order.steps or nil }
 end
 
 -- Returns the step that makes this node join its cluster's successor, unless its plan says all there is to say.
@@ -87,6 +86,14 @@ local function revival_step(f)
 		and plan.rejoin_advice(f.data_dir, f.cluster.id, f) or nil
 end
 
+-- A cluster has quorum, and this node can join it only without its data.
+---@param situation DataSituation
+---@return Recommendation?
+local function beside_quorum(f, situation)
+	local step, damaged = rejoin_step(f, situation.damaged) or revival_step(f), f.damaged or situation.damaged
+	return step and { first_steps = { step }, first_runbook = damaged and "runbooks/damaged-data.md" or nil } or nil
+end
+
 -- Returns whether every node is known to have no data, and waits for an operator to restore a backup.
 local function awaits_restore(f)
 	return f.data_dir.state == "empty" and f.inventory and (f.backups or {}).newest and not (f.restore or f.rebootstrap)
@@ -104,20 +111,19 @@ local function after_total_loss(run, f)
 	local restore = form.cluster_command and ("run `%s` on this node, and again with --yes"):format(form.cluster_command)
 		or form.command and ("stop the service on all nodes, run `%s` on each, and start the service again")
 			:format(form.command)
-	return { restore_command = form.command, cluster_command = form.cluster_attempt, risk = risk,
+	return { restore_command = form.command, cluster_attempt = form.cluster_attempt, risk = risk,
 		first_runbook = "runbooks/all-data-lost.md",
 		first_steps = { "no node has data. If the volumes are only unmounted, mount them",
 			restore and ("Otherwise %s. %s"):format(restore, risk) or "No restore can run yet: " .. form.refusal } }
 end
 
-local function merge(into, more)
-	for key, value in pairs(more or {}) do into[key] = value end
-end
-
--- Returns whether an unfinished restore, rather than a recovery, is the way back to quorum.
-local function restore_comes_first(f)
+-- (waits) An unfinished restore may be the way back to quorum instead, and then its problem has the advice.
+---@param situation DataSituation
+---@return Recommendation?
+local function after_lost_quorum(run, f, situation)
 	local unfinished = f.unfinished_restore
-	return unfinished and (unfinished.here or not unfinished.recoverable)
+	if not situation.lost or unfinished and (unfinished.here or not unfinished.recoverable) then return nil end
+	return lost_quorum.rebuild(run, f, situation.lost, situation.damaged) --[[@as Recommendation]]
 end
 
 ---(waits) Changes none of its arguments. A replay cannot make the checks, so it gets only the unchecked commands.
@@ -126,20 +132,18 @@ end
 ---@param situation DataSituation
 ---@return Recommendation
 function recommendation.of(run, f, situation)
-	local result, lost = {}, situation.lost
-	if not run.replay then
-		local joining = rejoin_step(f, situation.damaged) or revival_step(f)
-		if joining then
-			local damaged = f.damaged or situation.damaged
-			return { first_steps = { joining }, first_runbook = damaged and "runbooks/damaged-data.md" or nil }
-		end
-		local for_order, has_next_step = during_order(run, f, situation)
-		merge(result, for_order)
-		merge(result, after_total_loss(run, f))
-		if has_next_step then lost = nil end
+	if run.replay then return after_lost_quorum(run, f, situation) or {} end
+	local order = find_order(run, f)
+	local chosen = beside_quorum(f, situation)
+		or after_total_loss(run, f)
+		or during_order(order, situation)
+		or after_lost_quorum(run, f, situation)
+		or {}
+	if order then -- it is reported whatever is recommended
+		chosen.stopped_peer = order.stopped_peer
+		chosen.wait_steps = situation.waits and not order.stopped_peer and order.steps or nil
 	end
-	if lost and not restore_comes_first(f) then merge(result, lost_quorum.rebuild(run, f, lost, situation.damaged)) end
-	return result
+	return chosen
 end
 
 return recommendation

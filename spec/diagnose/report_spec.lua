@@ -115,6 +115,18 @@ It rebuilds the cluster from that node's data. Without --yes, it only shows what
 		assert.same({ "mount it", "start b" }, json.decode(json_report.of(d)).advice)
 	end)
 
+	it("has no field name twice in what a recording keeps as one table", function()
+		local seen, classes = {}, { Findings = "findings", Recommendation = "recommendation", Rebuild = "lost_quorum", Verdict = "steps" }
+		for class, file in pairs(classes) do
+			local text = assert(require "core.fs".read(("lua/diagnose/%s.lua"):format(file)))
+			for name in text:match("@class " .. class .. "%f[%W](.-)\n\n"):gmatch "@field (%S+)" do
+				assert.is_nil(seen[name], name)
+				seen[name] = class
+			end
+		end
+		assert.same({ "Findings", "Rebuild", "Verdict" }, { seen.asides, seen.risk, seen.runbook })
+	end)
+
 	it("is the same for programs", function()
 		local o = json.decode(json_report.of(found(build.with({ log = { index = 5, term = 2, committed = "4" } }, LOST),
 			{ marker_configured = true, marker = { cluster_id = "255", confirmed = false, founder = "b" },
