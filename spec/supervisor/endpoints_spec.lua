@@ -8,6 +8,7 @@ local report = require "supervisor.report"
 local scratch = require "spec.support.scratch"
 local steps = require "reconcile.apply.history"
 local supervisor = require "spec.support.supervisor"
+local tables = require "util.tables"
 local task = require "core.task"
 
 local HOSTILE = "<script>alert(1)</script>\"&'\r\n\27]0;x\255"
@@ -194,6 +195,18 @@ describe("public", function()
 		assert.same({ state = "run", since = 1000000000, restarts = 3, keeper = true, last_backup = json.null, person = json.null,
 			state_dir = "/nonexistent", jobs = said.supervise.jobs }, said.supervise)
 		assert.equal(3, #said.instances)
+	end)
+
+	it("publishes the advice of a job and of a problem as a text and as steps", function()
+		local kept, list = machine(), { "wait", "When that has passed, retry" }
+		local reports = kept.jobs:reports(kept.services.history.facts)
+		reports[1] = { name = "membership", condition = "failed", error = "x", advice = table.concat(list, ". "), steps = list }
+		function kept.jobs.reports() return reports end
+		public:publish(kept)
+		local said = json.decode(pages["/status"].body)
+		for _, one in ipairs { said.supervise.jobs[1], (assert(tables.find(said.problems, "subject", "membership"))) } do
+			assert.same({ "wait. When that has passed, retry", list }, { one.advice, one.steps })
+		end
 	end)
 
 	it("shows the last backup, whichever machine has taken it", function()

@@ -19,6 +19,7 @@ local installer = later "etcd.storage.installer"
 local volumes = later "etcd.storage.volumes"
 local wal = later "etcd.storage.wal"
 local format = later "util.format"
+local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local datadir = {}
@@ -373,24 +374,31 @@ local function look(place, dir, last)
 	return "empty", ""
 end
 
+local FORCE_SNAPSHOT = {
+	'Before any member joins or is repaired, restart this one once with ETCD_SNAPSHOT_COUNT = "1" in the policy key '
+		.. "`etcd.extra`",
+	"When `diagnose` no longer reports this, restart it without that setting",
+}
+
 -- Such a member has every key, but as the leader it would send its entries in place of a snapshot.
 local function unfit_to_lead(place, files)
 	return wal.starting_snapshot(files, place.snap) == 0 and lost_snapshot(place, files) == "restore"
 		and db.cluster_version(place.database)
-		and ("%s has no usable .snap file, so a member that joins under this one may lack the restored keys. "
-			.. 'Before any member joins or is repaired, restart this one once with ETCD_SNAPSHOT_COUNT = "1" in the policy key '
-			.. "`etcd.extra`. When `diagnose` no longer reports this, restart it without that setting"):format(place.snap) or nil
+		and ("%s has no usable .snap file, so a member that joins under this one may lack the restored keys. %s")
+			:format(place.snap, step_list.text(FORCE_SNAPSHOT)) or nil
 end
 
--- What is wrong with an intact log, on which not every etcd would start, or not for ever -> message | nil
+-- What is wrong with an intact log, on which not every etcd would start, or not for ever -> message | nil, and the
+-- steps that the message quotes, if there are several
 function datadir.doubt(place)
 	local names = datadir.segments(place)
 	if not names or not names[1] then return nil end
 	local was_idle, known = idle(place), applied(place)
 	local files, unbegun = wal.files(place.wal, names), wal.unbegun(place.wal, names)
 	if unbegun and wal.missing_end(files, known) then return nil end -- no power failure did that
-	local doubt = unbegun or unfit_to_lead(place, files)
-	if doubt or not was_idle then return doubt end
+	if unbegun then return unbegun end
+	local unfit = unfit_to_lead(place, files)
+	if unfit or not was_idle then return unfit, unfit and FORCE_SNAPSHOT end
 	local last = known and wal.ahead(files, place.snap, known)
 	if not last or lost_database(place, files, known) then return nil end
 	return ("the database %s is older than the WAL's snapshot at entry %d. etcd 3.7 cannot start on it, and older "

@@ -1,5 +1,6 @@
 -- Which data of a stopped etcd counts as partly lost, and which only looks like it.
 -- SPDX-License-Identifier: MIT
+local attribution = require "report.attribution"
 local bolt = require "spec.support.bolt"
 local datadir = require "etcd.storage.datadir"
 local fs = require "core.fs"
@@ -58,7 +59,9 @@ describe("the data of a stopped etcd", function()
 			write_database(11, "3.6.0")
 			local function assert_without_snapshot()
 				assert.equal(starts, not datadir.read(place).incomplete)
-				assert.equal(restored, datadir.doubt(place) ~= nil)
+				local doubt, steps = datadir.doubt(place)
+				assert.equal(restored, doubt ~= nil)
+				assert.equal(restored and 2 or 1, #attribution.cut(doubt or "", steps))
 			end
 			assert_without_snapshot()
 			local path = here:write(("data/member/snap/%016x-%016x.snap"):format(3, 11), wal_log.SNAPSHOT_FILE)
