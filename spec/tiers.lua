@@ -58,7 +58,7 @@ return {
 			"config/hidden_files", "cloud/aws/identity/secrets", "cli/help", "etcd/storage/partial_loss", "restore/key_copy",
 			"standing/orders", "reconcile/approval", "config/store_names", "reconcile/observe/comparison",
 			"config/ineffective", "cloud/aws/api/exchange", "report/transcripts", "providers/gcp", "config/legacy",
-			"diagnose/checks", "report/advice_steps",
+			"diagnose/checks", "diagnose/alerts", "report/advice_steps",
 		},
 		commands = {
 			in_user_namespace(65536, { "etcd/fstab", "reconcile/replacing", "supervisor/supervising", "backup/schedule",

@@ -63,7 +63,8 @@ local MODULES = {
 	require "diagnose.checks.peers",
 	require "diagnose.checks.inbound",
 	require "diagnose.checks.cpu",
-	(require "diagnose.checks.member"),
+	require "diagnose.checks.member",
+	(require "diagnose.checks.alerts"),
 }
 
 ---(waits) Measures side by side. Returns the results by module, and a message in place of one that has none.

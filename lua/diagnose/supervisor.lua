@@ -4,6 +4,7 @@ local http = require "core.http"
 local json = require "core.json"
 local net = require "core.net"
 local tables = require "util.tables"
+local episodes = require "supervisor.episodes"
 local takeover = require "operations.takeover"
 
 local supervisor = {}
@@ -32,7 +33,7 @@ local function validate(object, running)
 	local B = "boolean"
 	local status = pick(object, { state = S, person = S, policy_error = S, last_good = B, state_dir_error = S,
 		last_exit = "table", jobs = "table", denied = "table", deleted = "table", quiet = B,
-		policy_changed = running and S or nil })
+		policy_changed = running and S or nil, episodes = "table", restarts = "number", last_backup = "number" })
 	if not status.state then return nil end
 	local exit = pick(status.last_exit, { class = S, reason = S, at = "number", recovered = B, crash_loop = B })
 	local jobs = json.list {}
@@ -49,7 +50,10 @@ local function validate(object, running)
 		denied[#denied + 1] = one.path and one or nil
 	end
 	status.running, status.jobs, status.denied = running, jobs, denied[1] and denied
-	status.last_exit = exit.reason and math.type(exit.at) == "integer" and exit.at >> 37 == 0 and exit or nil
+	status.last_exit = exit.reason and episodes.is_time(exit.at) and exit or nil
+	status.episodes = status.episodes and episodes.parse(status.episodes)
+	status.restarts = status.restarts and math.tointeger(status.restarts)
+	status.last_backup = episodes.is_time(status.last_backup) and status.last_backup or nil
 	return status
 end
 

@@ -79,7 +79,8 @@ function endpoints:render(r, store)
 	if r.state ~= "start" or r.person then -- what changes with every reload would cost an fsync each time
 		store:remember("supervise",
 			{ state = r.state, person = object.person, last_exit = object.last_exit, jobs = object.jobs,
-				denied = object.denied, deleted = object.deleted, policy_changed = object.policy_changed })
+				denied = object.denied, deleted = object.deleted, policy_changed = object.policy_changed,
+				episodes = object.episodes })
 	end
 	if LASTING[r.state] then store:save() end
 	problem_log.problems(r.problems)

@@ -1,12 +1,14 @@
 -- history.lua - the last reconcile pass, the counters and the recent events.
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
+local episodes = require "supervisor.episodes"
 
 ---@class History
 ---@field turn Turn?  the last pass
 ---@field facts Facts?  of that pass
 ---@field member Id?  the local member, when it last responded
 ---@field events {at: number, text: string}[]  oldest first
+---@field episodes Episodes
 ---@field counts {passes: integer, seconds: number, refusals: table, done: table, failed: table}
 local history = {}
 history.__index = history
@@ -22,7 +24,7 @@ local STEP_LABELS = {
 ---@return History
 function history.new()
 	local counts = { passes = 0, seconds = 0, refusals = {}, done = {}, failed = {} }
-	return setmetatable({ events = {}, counts = counts }, history)
+	return setmetatable({ events = {}, counts = counts, episodes = episodes.new() }, history)
 end
 
 ---Adds a line to the recent events.
@@ -38,7 +40,10 @@ function history:step(step)
 	local counter = self.counts[step.rule and "refusals" or step.ok and "done" or "failed"]
 	local key = step.rule or step.action
 	counter[key] = (counter[key] or 0) + 1
-	if step.rule then return end
+	if step.rule then
+		self.episodes:add({ alert = "EtcdChangeRefused", subject = step.rule, detail = step.message or "" }, task.time())
+		return
+	end
 	self:event(("%s: %s"):format(STEP_LABELS[step.action] or step.action, step.ok and "done" or step.message or "failed"))
 end
 

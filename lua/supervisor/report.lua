@@ -38,6 +38,7 @@ local task = require "core.task"
 ---@field history History
 ---@field operations table<string, Tracker>
 ---@field jobs JobReport[]
+---@field episodes Episode[]
 ---@field stale boolean  in this state no further pass updates the facts
 ---@field host Host
 ---@field found Problem[]  including those that are still in their grace period
@@ -122,7 +123,7 @@ function report.of(node, hold_back)
 		coordinator = { held = coordinator:held(), holder = coordinator.seat.holder }, history = services.history,
 		operations = services.operations.trackers, jobs = node.jobs:reports(services.history.facts),
 	}
-	r.host = inspect_host(r)
+	r.host, r.episodes = inspect_host(r), services.history.episodes:review(r, task.time())
 	r.found = report.problems(r)
 	r.problems = hold_back and hold_back(r.found, r.history.facts, task.now()) or r.found
 	return r
@@ -148,7 +149,7 @@ function report.object(r)
 		policy_error = clean(r.policy_error), policy_changed = clean(r.policy_changed),
 		last_good = r.policy.last_good and true,
 		denied = (r.host.denied or {})[1] and json.list { table.unpack(r.host.denied) },
-		deleted = deleted[1] and json.list(deleted), last_exit = exit_object(r),
+		deleted = deleted[1] and json.list(deleted), last_exit = exit_object(r), episodes = r.episodes,
 	}
 end
 

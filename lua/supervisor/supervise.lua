@@ -5,6 +5,7 @@ local task = require "core.task"
 local boot = require "supervisor.states.boot"
 local coordinator = require "supervisor.coordinator"
 local endpoints = require "supervisor.endpoints"
+local episodes = require "supervisor.episodes"
 local etcd_process = require "supervisor.etcd_process"
 local exec_sessions = require "supervisor.exec_sessions"
 local exit = require "reconcile.exit"
@@ -92,6 +93,7 @@ function supervise.run(policy, options, load, policy_error)
 		problem_log.causes(policy, nil, { message })
 		return exit.failed(message)
 	end
+	services.history.episodes = episodes.new(services.state_dir.store:recall "supervise")
 	local node = {
 		services = services, endpoints = endpoints.new(), options = options, load = load, once = once.new(),
 		states = STATES, since = task.time(), queue = {}, wakeup = task.event(), failures = 0,

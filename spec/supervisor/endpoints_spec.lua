@@ -192,7 +192,7 @@ describe("public", function()
 		public:publish(machine())
 		local said = json.decode(pages["/status"].body)
 		assert.same({ name = "membership", condition = "ok" }, said.supervise.jobs[1])
-		assert.same({ state = "run", since = 1000000000, restarts = 3, keeper = true, last_backup = json.null, person = json.null,
+		assert.same({ state = "run", since = 1000000000, restarts = 3, episodes = {}, keeper = true, last_backup = json.null, person = json.null,
 			state_dir = "/nonexistent", jobs = said.supervise.jobs }, said.supervise)
 		assert.equal(3, #said.instances)
 	end)

@@ -112,7 +112,7 @@ local function measurements(f, given)
 		disk = { overlay({ path = "/var/lib/etcd", mount = "/var/lib/etcd", bytes = f.host.full and 0 or 8e9, inodes = 500000,
 			seconds = 0.003 }, given.disk), blocked = given.blocked, store = given.store },
 		cpu = overlay({ window = f.me.running and 0.3, ran = 0.005, waited = 0.001 }, given.cpu),
-		port = {}, peer = {},
+		port = {}, peer = {}, alert = given.alert or { scraped = true },
 		inbound = overlay({ port = f.me.running and 2380, working = 4, stalled = 0, expected = true }, given.inbound),
 		etcd = { metrics = f.me.running and { fsync = { count = 90, mean = 0.0031, p99 = 0.008 }, leader_changes = 1 } },
 	}

@@ -13,6 +13,9 @@ local attribution = require "report.attribution"
 ---@field last_good boolean?  etcd runs as it last did
 ---@field state_dir_error string?
 ---@field last_exit {class: string, reason: string, at: integer, recovered: boolean?, crash_loop: boolean?}?
+---@field restarts integer?
+---@field last_backup integer?
+---@field episodes Episode[]?  nil if its release records none
 ---@field unresponsive boolean?  its /status timed out, so this is the last report that it saved
 ---@field quiet boolean?  it has just responded, with an empty list of problems
 ---@field problems {cause: string, severity: string, detail: string, advice: string?, steps: string[]?}[]?  of /status

@@ -67,6 +67,7 @@ end
 function backup:fail(message)
 	local last = self.failures
 	self.failures = { total = last.total + 1, consecutive = last.consecutive + 1, message = message, at = task.time() }
+	self.services.history.episodes:add({ alert = "EtcdBackupFails", detail = message }, self.failures.at)
 	self.services.coordinator:suspect_store()
 	if message ~= last.message then log.warn(message) end
 end

@@ -29,6 +29,7 @@ end
 ---@param exit EtcdExit
 function restart.record_exit(node, exit)
 	node.services.etcd:record_exit(exit)
+	node.services.history.episodes:add({ alert = "EtcdKeepsEnding", detail = exit.cause or exit.why }, exit.at)
 	if exit.uptime >= RESET_AFTER then
 		node.failures = 0
 		node.once("failure", nil)

@@ -57,7 +57,7 @@ describe("diagnose beside a supervisor", function()
 		assert.matches("<td>backup</td><td><span class=bad>failed", kept.get(w, "a", "/").body, 1, true)
 		assert(os.remove(store))
 		assert(os.rename(store .. ".moved", store))
-		world.wait(function() return diagnose(w):find "nothing: etcd on this node is healthy" end, 30, "the failure is over")
+		await_advice(w, "^%s*1%. a backup failed .*EtcdBackupFails") -- the job's failure is over, but its alert is not
 
 		world.wait(function() return cluster.add(w:client "a", w:peer "b", true) end, 20, "a learner is added")
 		await_advice(w, "learner %x+ at .* is unstarted, so it cannot be promoted")
