@@ -1,4 +1,5 @@
--- Decides whether the policy leads to a responding cluster. Pure.
+-- Decides whether a cluster is this node's: by the evidence that names its ID, or because the policy leads to it. Pure.
+-- The safety gate makes its own check, in src/gate/foreign_cluster.c.
 --
 -- Invariant: a node without data changes the membership only of a cluster that its policy leads to. A secondary address
 -- alone does not, since a neighbour may use it. Nor does a remembered one, since the state directory may be a copy.
@@ -13,6 +14,66 @@ local affiliation = {}
 
 local MAX_NAMES = 10 -- of which every subset is tried as the list of initial members
 
+---@alias EvidenceKind
+---| "data"  # the data directory holds this cluster's data
+---| "claim"  # the empty data directory is claimed for it
+---| "marker"  # the marker names it, confirmed or not
+---| "started"  # the journal records that this node has configured etcd as its member
+---| "asked_remove"  # the journal records that this node has asked it to remove a member
+---| "superseded_by"  # a restore, a recovery or an order has replaced this node's cluster with it
+---| "rejoining"  # this node has moved its data aside to join it, without an order
+---| "ordered"  # this node has moved its data aside to join it, and an order has named it
+---| "listed"  # it responds on this node, or on a listed instance that is not dead
+---| "peer_url"  # it is `f.cluster`, and has a member with this node's peer URL
+
+---@alias ClusterEvidence table<EvidenceKind, true>
+
+local KINDS = tables.set "data claim marker started asked_remove superseded_by rejoining ordered listed peer_url"
+
+---Returns the evidence for each cluster that has any. `journal.seen` is none, since a node also sees its neighbours.
+---@param f Facts  `me` and `cluster` may be missing
+---@param successor Rejoining?
+---@return table<Id, ClusterEvidence>
+function affiliation.evidence(f, successor)
+	local found, data = {}, f.data_dir
+	---@param kind EvidenceKind
+	local function add(kind, id)
+		if not id then return end
+		found[id] = found[id] or {}
+		found[id][kind] = true
+	end
+	add("data", data.cluster_id)
+	add("claim", data.claim and data.claim.cluster_id)
+	add("marker", f.marker and f.marker.cluster_id)
+	for _, id in ipairs(f.journal.clusters) do add("started", id) end
+	for _, asked in ipairs(f.journal.asked_remove) do add("asked_remove", asked.cluster_id) end
+	add("superseded_by", f.superseded_by)
+	if successor then add(successor.ordered and "ordered" or "rejoining", successor.id) end
+	for key, probe in pairs(f.probes) do
+		local instance = clusters.instance(f.inventory, key)
+		local is_here = f.me and tables.contains(f.me.peer_urls, probe.peer_url)
+		if is_here or instance and instance.state ~= "dead" then add("listed", probe.cluster_id) end
+	end
+	for _, member in ipairs(f.cluster and f.cluster.members or {}) do
+		if clusters.has_my_url(member, f.me) then add("peer_url", f.cluster.id) end
+	end
+	return found
+end
+
+---Returns a test of whether a cluster has evidence of an accepted kind. Raises unless every kind is accepted or
+---rejected, so that a new one is considered for each caller.
+---@param accepted table<EvidenceKind, boolean>
+---@return fun(evidence: ClusterEvidence?): boolean
+function affiliation.accepting(accepted)
+	for kind in pairs(KINDS) do assert(accepted[kind] ~= nil, "evidence is neither accepted nor rejected: " .. kind) end
+	return function(evidence)
+		for kind in pairs(evidence or {}) do
+			if accepted[kind] then return true end
+		end
+		return false
+	end
+end
+
 ---@class Unproven  A cluster to which nothing but an address leads.
 ---@field cluster_id Id
 ---@field peer_url string  at which it responds
@@ -20,8 +81,8 @@ local MAX_NAMES = 10 -- of which every subset is tried as the list of initial me
 ---@field followed boolean?  hidden data may be one of its members, so etcd is started there, without peers
 ---@field remembered boolean?  that address is from the state directory; otherwise it is an instance's secondary one
 
----@class Evidence  About a cluster that responds only at secondary addresses.
----@field named boolean?  the marker, the data or the state directory has its ID
+---@class SecondaryEvidence  About a cluster that responds only at secondary addresses.
+---@field named boolean?  this node accepts the `ClusterEvidence` for its ID
 ---@field other_marker boolean?  the marker confirms another cluster
 ---@field in_place boolean?  it has a member at a peer URL of this node's last cluster, or of the selected backup
 ---@field displaced boolean?  instead, another cluster runs or is remembered at other addresses of listed instances
@@ -32,7 +93,7 @@ local MAX_NAMES = 10 -- of which every subset is tried as the list of initial me
 ---@field record fun(): "same"|"other"|"none"|"unknown"  its recorded token; called only if that matters
 
 ---Returns whose a cluster at secondary addresses is, and for a neighbour's, why.
----@param e Evidence
+---@param e SecondaryEvidence
 ---@return "own"|"neighbour"|"unknown", string?
 function affiliation.weigh(e)
 	if e.named then return "own" end

@@ -1,25 +1,25 @@
 -- Sets aside the responses of a neighbour's cluster. Members are probed at their last known addresses, which a cloud
 -- gives to other instances once theirs are terminated. Pure.
 -- SPDX-License-Identifier: MIT
+local affiliation = require "facts.affiliation"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local gate = require "core.gate"
-local tables = require "util.tables"
 
 local neighbours = {}
 
--- Returns the set of the clusters that this node has a record of, or that respond on it or on a listed instance.
+-- Weak evidence is enough here. A cluster that is kept still has to pass the safety gate, but one that is disregarded
+-- is hidden from the gate too.
+local is_known = affiliation.accepting {
+	data = true, claim = true, marker = true, started = true, superseded_by = true, rejoining = true, ordered = true,
+	listed = true,
+	asked_remove = false, -- a node that has done only that found the cluster through its list, which `listed` covers
+	peer_url = false, -- `f.cluster` is not concluded yet, and a neighbour's member may have had this node's address
+}
+
 local function known_clusters(f, successor)
-	local data, known = f.data_dir, {}
-	for _, id in pairs { data.cluster_id, (data.claim or {}).cluster_id, (f.marker or {}).cluster_id, f.superseded_by,
-		successor, table.unpack(f.journal.clusters) } do
-		known[id] = true
-	end
-	for key, probe in pairs(f.probes) do
-		local instance = clusters.instance(f.inventory, key)
-		local listed = instance and instance.state ~= "dead" or tables.contains(f.me.peer_urls, probe.peer_url)
-		if listed and probe.cluster_id then known[probe.cluster_id] = true end
-	end
+	local known = {}
+	for id, evidence in pairs(affiliation.evidence(f, successor)) do known[id] = is_known(evidence) or nil end
 	return known
 end
 
@@ -52,7 +52,7 @@ end
 ---Removes the probes of every unrelated cluster that responds on no listed instance. At the address of a current
 ---member, an unknown probe remains, since that member was probed and did not respond.
 ---@param f Facts  before its conclusion
----@param successor Id?  the cluster for which this node has moved its data aside
+---@param successor Rejoining?
 function neighbours.disregard(f, successor)
 	if may_be_replaced(f) then return end
 	local known, found = known_clusters(f, successor), {}

@@ -1,8 +1,10 @@
 -- Which members the rule foreign-cluster takes as evidence. spec/oracle/adoption.lua covers tokens and journals.
 -- SPDX-License-Identifier: MIT
+local affiliation = require "facts.affiliation"
 local build = require "spec.support.build"
 local conclude = require "facts.conclude"
 local gate = require "core.gate"
+local situations = require "spec.support.cluster_evidence"
 
 local TOKENS = { another = { own = "1", recorded = "2" }, ["an unreadable"] = { own = "1", unknown = "timed out" } }
 
@@ -45,6 +47,28 @@ for kind, token in pairs(TOKENS) do
 		end
 	end)
 end
+
+describe("the gate's own evidence for a cluster with another token", function()
+	it("is the Lua evidence `started`, `asked_remove` and `ordered`, or `peer_url` without another name", function()
+		for seed = 1, 500 do
+			local f, successor = situations.random(seed)
+			local e = affiliation.evidence(f, successor)[build.CLUSTER] or {}
+			f.partial_list = build.with({ successor = e.ordered }, TOKENS.another)
+			local accepted = e.started or e.asked_remove or e.ordered or e.peer_url and f.cluster.members[3].name ~= "other"
+			assert.equal(accepted or false, gate.foreign_cluster(f) == nil, "seed " .. seed)
+		end
+	end)
+
+	it("includes a member whose host name resolves to this node, which is no Lua evidence", function()
+		local f = situations.of {}
+		f.partial_list = TOKENS.another
+		for _, probe in pairs(f.probes) do probe.members[3] = build.member("d", { peer_urls = { "http://d.example:2380" } }) end
+		assert.matches("neighbour's", (gate.foreign_cluster(conclude.facts(f))))
+		f.inventory.resolved = { ["d.example"] = { build.address "d" } }
+		assert.is_nil(gate.foreign_cluster(f))
+		assert.is_nil(affiliation.evidence(f)[build.CLUSTER])
+	end)
+end)
 
 describe("the refusal of a neighbour's cluster", function()
 	local members = build.members("abc", { a = { learner = true } })

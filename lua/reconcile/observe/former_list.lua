@@ -22,6 +22,10 @@ local KEPT = 64 -- peer URLs, unless the present list has more
 ---@field successor Id?  the cluster for which the data was moved aside, until the node starts in it
 ---@field ordered boolean?  an order has named that cluster. The store alone may name another environment's
 
+---@class Rejoining  The cluster for which this node has moved its data aside.
+---@field id Id
+---@field ordered boolean  an order has named it
+
 ---@return FormerList
 local function recall(run)
 	local record = run.state:recall(STATE_KEY)
@@ -73,12 +77,12 @@ function former_list.token(run)
 	return recall(run).token
 end
 
----Returns the cluster that `accept` has named, if this node has not started in it yet, and whether an order named it.
+---Returns the cluster that `accept` has named, if this node has not started in it yet.
 ---@param run Run
----@return Id?, boolean?
+---@return Rejoining?
 function former_list.successor(run)
 	local record = recall(run)
-	return record.successor, record.ordered
+	return record.successor and { id = record.successor, ordered = record.ordered == true } or nil
 end
 
 ---Records the present list and token, with which this node is about to join a cluster. The caller saves.

@@ -153,7 +153,7 @@ end
 ---(waits) Learns the members' addresses from this pass's probes, and from the other addresses of the instances that did
 ---not respond. Without those, a new node would overlook a cluster that runs entirely on a second network.
 ---@param run Run
----@param f table  the facts so far; at least `inventory`, `probes` and `data_dir`
+---@param f table  the facts so far; at least `inventory`, `probes`, `data_dir` and `journal`
 ---@return boolean changed  the instances must be probed again
 function multihomed.search(run, f)
 	if not multihomed.any(f.inventory) then return false end

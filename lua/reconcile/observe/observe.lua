@@ -272,7 +272,7 @@ local function gather(run, f, asking)
 	probes.doubt(run, f) -- needs the data directory as read before the probes: a later reading may be ahead of them
 	if f.data_dir.state == "member" then removal.verify(run, f.probes, f.data_dir) end
 	succession.observe(run, f, (known_members.recall(run)))
-	neighbours.disregard(f, (former_list.successor(run)))
+	neighbours.disregard(f, former_list.successor(run))
 	inspect_node(run, f)
 	local preview = conclude.preview(f)
 	machines.look_for(run, alive.missing(preview))

@@ -1,5 +1,6 @@
 -- Collects the facts for the safety rule foreign-cluster, if this node would join a cluster that it lists only in part.
 -- SPDX-License-Identifier: MIT
+local affiliation = require "facts.affiliation"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local former_list = require "reconcile.observe.former_list"
@@ -30,11 +31,16 @@ local partial_list = {}
 
 local DEFAULT_TOKEN = tokens.DEFAULT -- a node that joins through a seed has never needed a token
 
-local function has_taken_part(f)
-	local id = f.cluster.id
-	return tables.contains(f.journal.clusters, id) or tables.find(f.journal.asked_remove, "cluster_id", id)
-		or tables.any(f.cluster.members, function(member) return clusters.has_my_url(member, f.me) end)
-end
+-- This evidence removes the doubt about a cluster with unlisted voters. It must show that this very node has a part in
+-- the cluster, since a wrong list leads any node to a neighbour. Only the safety gate permits the join.
+local has_taken_part = affiliation.accepting {
+	started = true, asked_remove = true, ordered = true, peer_url = true,
+	data = false, superseded_by = false, -- only a node with data has these
+	claim = false, -- the claimed member has this node's peer URL, as long as it exists
+	marker = false, -- a copied policy names the same marker
+	rejoining = false, -- without an order, the store may name another environment's cluster
+	listed = false, -- one wrong address makes a neighbour listed
+}
 
 -- While discovery fails, `f.me` is the identity of the last start.
 local function present_token(run, f)
@@ -66,18 +72,16 @@ function partial_list.observe(run, f)
 	local transient = token_record.is_transient(code, status)
 	local token = present_token(run, f)
 	local own = token_record.digest { token = token }
-	local successor, ordered = former_list.successor(run)
+	local evidence = affiliation.evidence(f, former_list.successor(run))[f.cluster.id] or {}
 	f.partial_list = { unlisted = unlisted, own = (token ~= DEFAULT_TOKEN or own == recorded) and own or nil,
 		recorded = recorded or nil, unknown = transient and message or nil, present = own,
-		former = former_list.token(run), successor = ordered == true and successor == f.cluster.id,
-		state_dir = run.state.dir }
+		former = former_list.token(run), successor = evidence.ordered == true, state_dir = run.state.dir }
 	local decided = f.unproven and f.inventory or not f.unproven and not transient
 	if decided and not run.overrides["foreign-cluster"] then
 		local partial = f.partial_list
 		partial.foreign, partial.fault, partial.advice, partial.steps = gate.foreign_cluster(f)
 	end
-	local ours = own == recorded and token ~= DEFAULT_TOKEN or run.overrides["foreign-cluster"] or has_taken_part(f)
-		or f.partial_list.successor
+	local ours = own == recorded and token ~= DEFAULT_TOKEN or run.overrides["foreign-cluster"] or has_taken_part(evidence)
 	f.partial_list.doubt = f.inventory and not ours and doubt(f, unlisted) or nil
 end
 

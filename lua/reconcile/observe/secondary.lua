@@ -5,6 +5,7 @@ local affiliation = require "facts.affiliation"
 local certificates = require "etcd.certificates"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
+local former_list = require "reconcile.observe.former_list"
 local gate = require "core.gate"
 local identity = require "facts.identity"
 local journal = require "facts.journal"
@@ -110,7 +111,7 @@ local function client_accepts(run, seen)
 end
 
 -- Returns the evidence that needs neither a marker nor a past.
----@return Evidence
+---@return SecondaryEvidence
 local function public_evidence(run, f, seen, places)
 	local me = f.me or assert(identity.me(run.policy))
 	return {
@@ -121,12 +122,12 @@ local function public_evidence(run, f, seen, places)
 	}
 end
 
-local function is_named(run, f, id)
-	local data, record = f.data_dir, run.state:journal()
-	return state_of(run.state).own[id] or id == data.cluster_id or id == (data.claim or {}).cluster_id
-		or id == (f.marker or {}).cluster_id or id == f.superseded_by or tables.contains(record.clusters, id)
-		or tables.find(record.asked_remove, "cluster_id", id) ~= nil
-end
+-- This evidence decides by itself, before any token, so it must be a record of the cluster's ID.
+local is_named = affiliation.accepting {
+	data = true, claim = true, marker = true, started = true, asked_remove = true, superseded_by = true,
+	rejoining = false, ordered = false, -- once the data is aside, a successor is weighed like any other cluster
+	listed = false, peer_url = false, -- a neighbour may use the secondary addresses of the listed instances
+}
 
 -- (waits) Returns whether a restore or recovery connects the cluster with this node's last one.
 local function is_related(run, f, seen, last_id)
@@ -148,10 +149,10 @@ local function shares_instance(seen, probes, places)
 end
 
 -- (waits)
----@return Evidence
+---@return SecondaryEvidence
 local function evidence(run, f, seen, places, past)
 	local e, data = public_evidence(run, f, seen, places), f.data_dir
-	e.named = is_named(run, f, seen.id)
+	e.named = state_of(run.state).own[seen.id] or is_named(affiliation.evidence(f, former_list.successor(run))[seen.id])
 	if e.named then return e end
 	e.other_marker = f.marker and f.marker.confirmed
 	e.in_place = share_peer_url(seen.members, past.members) or share_peer_url(seen.members, past.restored)
