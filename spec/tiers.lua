@@ -115,7 +115,8 @@ return {
 		sources = { "lua/providers/", "lua/cloud/", "lua/sdk/", "lua/facts/", "lua/reconcile/observe/" },
 		specs = {
 			"integration/cloud/contract", "integration/cloud/clouds", "integration/cloud/vsphere",
-			"integration/cloud/vsphere_cluster", "integration/cloud/keystone", "integration/cloud/nomad",
+			"integration/cloud/vsphere_cluster", "integration/cloud/vsphere_tools", "integration/cloud/keystone",
+			"integration/cloud/nomad",
 			"integration/cloud/consul", "integration/cloud/dns", "integration/reconcile/multihomed",
 			"integration/reconcile/affiliation", "integration/reconcile/rejoining",
 		},

@@ -30,6 +30,7 @@ local unit = require "diagnose.unit"
 ---@field advice Advice?  `blame` turns it into a string, and sets `steps`
 ---@field steps string[]?  as in a Problem
 ---@field replaces string[]?  the codes of problems whose advice would be wrong or repeat its own
+---@field follows Problem[]?  for the service's reason not to start etcd, the more exact ones, which come first
 
 ---@class CheckInput
 ---@field run Run

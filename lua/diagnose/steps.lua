@@ -73,8 +73,8 @@ local function is_explained(problem, causes)
 end
 
 -- A fault of this node explains why its service does not start etcd, and that explains what the network shows.
-local RANKS = { node = 1, service = 2, critical = 3, environment = 4, warning = 5, latent = 6, reported = 7,
-	notice = 8 }
+local RANKS = { node = 1, exact = 2, service = 3, critical = 4, environment = 5, warning = 6, latent = 7, reported = 8,
+	notice = 9 }
 
 -- Returns the problems and the causes that are worth a step, in the order in which to take them.
 local function order(d, causes)
@@ -84,7 +84,8 @@ local function order(d, causes)
 		if i <= leading then
 			table.insert(list, problem)
 		elseif not is_explained(problem, causes) then
-			table.insert(ranked, { RANKS[problem.severity], problem })
+			local exact = tables.any(causes, function(cause) return tables.contains(cause.follows, problem) end)
+			table.insert(ranked, { RANKS[exact and "exact" or problem.severity], problem })
 		elseif problem.cause == "no-quorum" then -- its advice gives way, but it must still be said
 			table.insert(ranked, { RANKS.warning, { detail = problem.detail, runbook = declared.of(problem).runbook } })
 		end

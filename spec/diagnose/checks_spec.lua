@@ -23,6 +23,13 @@ local function listing(...)
 	return problems
 end
 
+-- No node has data, and the service cannot identify its instance.
+local function first_boot(situation)
+	situation.disk, situation.members = "empty", {}
+	situation.supervisor = { state = "boot", problems = listing { "not-ready", "warning", "set self" } }
+	return situation
+end
+
 local function first_step(situation)
 	local text = diagnosis.run(situation)
 	return text:match "\nwhat to do:\n  ([^\n]*)", text
@@ -103,6 +110,10 @@ describe("the first step of diagnose", function()
 		{ "prefers the supervisor's reason to root's view", "^1%. the supervisor reports: cannot read /home/etcd$",
 			{ disk = "member", supervisor = { state = "boot", problems = listing { "not-ready", "warning", "cannot read /home/etcd",
 				"if this persists, run `etcd-bootstrap diagnose` on this node" } } }, without = "cause is unknown" },
+		{ "is root's more exact cause, before the supervisor's", "^1%. [^\n]*instance list is known to be complete.*%d%. the supervisor reports another.*set self",
+			first_boot { list = { complete = false } }, whole = true },
+		{ "is the supervisor's reason if root has no instance list", "^1%. the supervisor reports: set self.*%d%. discovery failed",
+			first_boot { inventory_why = "no credentials" }, whole = true },
 		{ "prefers a failed test to the supervisor's symptom", "^1%. the disk", { answers = APART, measured = { disk = STALLED },
 			supervisor = { problems = listing { "not-ready", "warning", "not healthy", "read the log" } } }, without = "read the log" },
 		{ "reports what only the supervisor lists, even with a newer code", "^1%. the supervisor saw this in its last pass: odd; mend it",

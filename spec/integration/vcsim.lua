@@ -34,10 +34,10 @@ function vcsim.next_address()
 	return ("%s.%d"):format(world.range(), 200 + (last + 1) % 50)
 end
 
---- Starts one.  o: machines, more, delays, faults as tools/go/vcsim/main.go has them; [n] more of its options.
+--- Starts one.  o: machines, more, delays, faults as tools/go/vcsim/main.go has them; address; [n] more of its options.
 function vcsim.start(o)
 	local dir = world.succeed("mktemp", "-d", "-t", "etcd-bootstrap-vcsim.XXXXXX"):gsub("%s+$", "")
-	local address = vcsim.next_address()
+	local address = o.address or vcsim.next_address()
 	last = last + 1
 	for i, machine in ipairs(o.machines) do
 		machine.uuid = machine.uuid or vcsim.uuid(i)

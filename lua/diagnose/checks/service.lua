@@ -111,6 +111,31 @@ local function is_covered(view, theirs)
 	end)
 end
 
+-- Returns whether a problem is a reason for this command's own pass not to start etcd. A routine wait is none.
+local function is_own_reason(problem)
+	local routine = problem.code == "not-ready/peers" and not problem.steps
+	return (problem.cause == "not-ready" or problem.cause == "refused") and not (routine or problem.symptom)
+end
+
+-- If this command has read the instance list and the data, what holds it up would hold the service up too. The service
+-- may stop earlier for lack of rights, with a less exact reason. Otherwise this command may be the one that lacks them.
+local function rank_reasons(cause, theirs, view)
+	local f, own = view.facts, tables.filter(view.problems, is_own_reason)
+	cause.stage, cause.replaces = "service", { "not-started" }
+	if not own[1] then
+		table.insert(cause.replaces, "not-ready")
+	elseif f.inventory and f.data_dir.state ~= "unknown" then
+		cause.follows = own
+		cause.detail = "the supervisor reports another reason, which may have the same cause: " .. theirs.detail
+	end
+end
+
+local function is_repeated(view, theirs)
+	return tables.any(view.problems, function(own)
+		return attribution.without_durations(own.detail) == attribution.without_durations(theirs.detail)
+	end)
+end
+
 -- The supervisor has other rights, mounts and variables than this command, and only its view decides whether etcd
 -- starts. Beside a running etcd, its not-ready only repeats what the probes show.
 local function adopt(view, theirs)
@@ -119,10 +144,8 @@ local function adopt(view, theirs)
 	local cause = { stage = "reported", detail = "the supervisor reports: " .. theirs.detail,
 		advice = theirs.advice and steps, steps = theirs.steps }
 	if theirs.cause == "not-ready" and not view.running then
-		if tables.find(view.problems, "cause", "etcd-down") or tables.find(view.problems, "detail", theirs.detail) then
-			return
-		end
-		cause.stage, cause.replaces = "service", { "not-ready", "not-started" }
+		if tables.find(view.problems, "cause", "etcd-down") or is_repeated(view, theirs) then return end
+		rank_reasons(cause, theirs, view)
 	elseif is_covered(view, theirs) or theirs.cause == "not-ready" and view.problems[1] then
 		return
 	elseif theirs.severity == "critical" and (causes.get(theirs.cause) or {}).external then

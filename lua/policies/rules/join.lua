@@ -244,7 +244,11 @@ end
 
 -- Returns a `wait` plan unless the cluster can take this node now.
 local function wait_to_add(f, id, voters, extra)
-	if not f.me.peer_urls[1] then
+	local own = f.inventory and facts.instance(f, f.inventory.self)
+	if not f.me.peer_urls[1] and own and own.state == "booting" and f.inventory.why then
+		return plan.wait(("cannot join cluster %s: this node's address is unknown: %s"):format(id, f.inventory.why),
+			{ advice = { "if this persists, fix what keeps the provider from reporting this instance's address" } })
+	elseif not f.me.peer_urls[1] then
 		local advice = "set the policy key etcd.address to an address type that the provider reports for this instance"
 		local cause = f.inventory and advice or "discovery failed: " .. (f.inventory_why or "the provider gave no reason")
 		return plan.wait(("cannot join cluster %s: this node's address is unknown; %s"):format(id, cause),
