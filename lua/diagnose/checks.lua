@@ -6,6 +6,7 @@
 local proc = require "core.proc"
 local clusters = require "facts.clusters"
 local step_list = require "util.step_list"
+local tables = require "util.tables"
 local task = require "util.task"
 local tls = require "report.tls"
 local unit = require "diagnose.unit"
@@ -15,11 +16,12 @@ local unit = require "diagnose.unit"
 ---@field subject string?
 ---@field result "ok"|"failed"|"not tested"
 ---@field detail string  the measurement, or why there is none
+---@field stands_out boolean?  it has passed, but with an unusual measurement
 
 ---@alias CauseStage
 ---| "node"  a fault of this node
 ---| "service"  the service does not start etcd
----| "environment"  a fault between the nodes, or a lack of CPU time
+---| "environment"  a fault between the nodes, or an extreme measurement beside a symptom
 ---| "latent"  it explains nothing that is wrong now
 ---| "reported"  only the supervisor lists it, perhaps from an earlier pass
 
@@ -46,9 +48,11 @@ local unit = require "diagnose.unit"
 ---@field standby boolean  this node is not to run etcd
 ---@field tls_error fun(peer_url: string?, port: "peer"|"client"): string?  of the probe, unless this user caused it
 ---@field ok fun(name: string, subject: string?, detail: string)
+---@field unusual fun(name: string, subject: string?, detail: string)  passes the test, but lets it stand out
 ---@field fail fun(name: string, subject: string?, detail: string)
 ---@field skip fun(name: string, subject: string?, detail: string)
 ---@field blame fun(cause: FoundCause)
+---@field suspect fun(detail: string, advice: Advice)  blames an extreme measurement, which may have done no harm yet
 
 local checks = {}
 
@@ -92,14 +96,14 @@ end
 ---@return Check[], FoundCause[]
 function checks.judge(measured, d)
 	local list, causes, f = {}, {}, d.facts
-	local function adder(result)
+	local function adder(result, stands_out)
 		return function(name, subject, detail)
-			table.insert(list, { name = name, subject = subject, result = result, detail = detail })
+			table.insert(list, { name = name, subject = subject, result = result, detail = detail, stands_out = stands_out })
 		end
 	end
 	local view = { facts = f, problems = d.problems,
 		running = (f.me.running or f.data_dir.locked) and true or false, standby = d.turn.plan.action == "standby",
-		ok = adder "ok", fail = adder "failed", skip = adder "not tested",
+		ok = adder "ok", unusual = adder("ok", true), fail = adder "failed", skip = adder "not tested",
 		tls_error = function(peer_url, port)
 			local failure = tls.failure_at(clusters.probe_at(f, peer_url), port)
 			return failure and not (f.host or {}).unreadable and not (failure.kind == "failed" and proc.uid() ~= 0)
@@ -108,6 +112,10 @@ function checks.judge(measured, d)
 		blame = function(cause)
 			table.insert(causes, cause.advice and step_list.attach(cause, cause.advice) or cause)
 		end }
+	function view.suspect(detail, advice)
+		view.blame { stage = tables.find(d.problems, "symptom", true) and "environment" or "latent", inferred = true,
+			detail = detail, advice = advice }
+	end
 	for _, module in ipairs(MODULES) do
 		local result = measured[module.name] or "the recording has no measurement"
 		local judged, message = true, nil

@@ -15,6 +15,7 @@ local tasks = require "util.task"
 ---@field fsync {count: integer, mean: number, p99: number}?  of the WAL since etcd started, in seconds. `p99` is the
 ---upper bound of its histogram bucket
 ---@field leader_changes integer?  since etcd started
+---@field started number?  when that was, in Unix time
 ---@field timed_out boolean
 
 local backend = {}
@@ -76,6 +77,7 @@ function backend.metrics(via)
 			active_peers = active_peers(text), sent = peer_bytes(text, "sent"),
 			fsync = histogram(text, "etcd_disk_wal_fsync_duration_seconds"),
 			leader_changes = sample(text, "etcd_server_leader_changes_seen_total"),
+			started = tonumber((text or ""):match "\nprocess_start_time_seconds (%S+)"),
 			heartbeats_received = peer_bytes(text, "received")["0"], -- they name no sender
 		}
 		return true

@@ -27,6 +27,14 @@ function told.setting(policy, name)
 	return value ~= "" and value or nil
 end
 
+---Returns the value of a setting in a launch, or nil if it has none.
+---@param launch {argv: string[], env: table<string, string>}
+---@param name string  of the flag
+---@return string?
+function told.of_launch(launch, name)
+	return told.flag(launch.argv, name) or launch.env["ETCD_" .. name:upper():gsub("-", "_")]
+end
+
 -- Whether a setting that is true or false is on.  As a word of exec it needs no value.
 ---@param policy Policy
 ---@param name string  of the flag

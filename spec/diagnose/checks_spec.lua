@@ -38,8 +38,6 @@ end
 describe("the first step of diagnose", function()
 	for _, case in ipairs {
 		{ "is none on a healthy node", "^nothing: etcd on this node is healthy", {} },
-		{ "is none with a slow disk and a slow link", "^nothing",
-			{ measured = { disk = { seconds = 2.1 }, peer = { b = { seconds = 0.8 }, c = { seconds = 2, lost = 20 } } } } },
 		{ "is none if only a burst of connections is lost", "^nothing", { measured = { peer = { b = { lost = 9, burst = true } } } } },
 		{ "is none for a floating address that another node holds", "^nothing",
 			{ measured = { port = { client = { foreign = true, own = false } } } } },
@@ -84,7 +82,8 @@ describe("the first step of diagnose", function()
 			measured = { inbound = { stalled = 2 }, peer = { b = { lost = 7 } } } }, without = "allow TCP" },
 		{ "blames the MTU if a member is unhealthy", "^1%. only small packets.*MTU on c,",
 			{ answers = { c = "no-quorum" }, measured = { peer = { c = { large = "silent" } } } } },
-		{ "blames no MTU for a link that may only be slow", "^nothing", { measured = { peer = { c = { large = "silent" } } } } },
+		{ "blames no MTU for a link that may only be slow", "^nothing",
+			{ measured = { peer = { c = { large = "silent", seconds = 0.6, election_timeout = 10 } } } } },
 		{ "names a missing program before the start", "^1%. the program.*\n  2%. the unit u.service is stopped.*systemctl start u",
 			{ disk = "member", measured = { program = MISSING, service = unit "inactive" } }, whole = true },
 		{ "enables a disabled unit", "`systemctl enable %-%-now u.service`", { disk = "member", measured = { service = unit("inactive", true) } } },
@@ -98,7 +97,16 @@ describe("the first step of diagnose", function()
 			{ measured = { cpu = { waited = 0.9 } }, supervisor = { problems = listing { "member-down", "warning", "b" } } } },
 		{ "blames no CPU beside a stalled disk", "^1%. the disk", { answers = APART, measured = { cpu = { waited = 0.9 }, disk = STALLED } },
 			without = "starved" },
-		{ "blames no CPU for a healthy etcd", "^nothing", { measured = { cpu = { waited = 0.9 } } } },
+		{ "names a very slow disk for an unhealthy etcd", "^1%. the disk of /var/lib/etcd is very slow",
+			{ answers = APART, measured = { disk = { seconds = 1.5 } } }, without = "cause is unknown" },
+		{ "does not explain another member's fault with this node's disk", "^1%. only 2 of 3.*%d%. the disk of",
+			{ answers = { c = "no-quorum" }, measured = { disk = { seconds = 1.5 } } }, whole = true },
+		{ "names a very slow link for an unhealthy etcd", "^1%. a round trip between this node and c",
+			{ answers = APART, measured = { peer = { c = { seconds = 0.8 } } } } },
+		{ "starts a stopped member before it raises a CPU limit", "^1%. only 2 of 3.*%d%. etcd is starved",
+			{ answers = { c = "refused" }, measured = { cpu = { waited = 0.9 } } }, whole = true },
+		{ "does not explain an unhealthy etcd with figures since its start", "^1%. local etcd is running but not healthy",
+			{ answers = APART, measured = { etcd = { leader_changes = 90 }, uptime = 600 } } },
 		{ "names a frozen unit", "^1%. the unit u.service is frozen; run `systemctl thaw", { measured = { service = unit "frozen" } } },
 		{ "names a masked unit", "^1%. the unit u.service is masked.*systemctl unmask", { disk = "member", measured = { service = unit "masked" } } },
 		{ "starts no unit on damaged data", "^1%. .*damaged", { disk = "damaged", measured = { service = unit "inactive" } },
@@ -143,6 +151,72 @@ describe("the first step of diagnose", function()
 			assert.matches("\n  %d%. the disk of", text)
 		end)
 	end
+end)
+
+describe("a measurement on a healthy node", function()
+	local function fsync(count, mean, p99) return { etcd = { fsync = { count = count, mean = mean, p99 = p99 } } } end
+	local function elections(count, uptime) return { etcd = { leader_changes = count }, uptime = uptime } end
+	local function behind(count) return { a = { verdict = "quorum", applied = 10 + count }, c = "quorum" } end
+	local function link(given) return { peer = { b = given } } end
+
+	-- The test, its result, the measurement, and the step if there is one.
+	for _, case in ipairs {
+		{ "cpu", "ok", { cpu = { ran = 0.002, waited = 0.12 } } },
+		{ "cpu", "unusual", { cpu = { ran = 0.15, waited = 0.6 } } },
+		{ "cpu", "failed", { cpu = { ran = 0.006, waited = 0.813 } }, "etcd is starved" },
+		{ "disk-write", "ok", { disk = { seconds = 0.06 } } },
+		{ "disk-write", "unusual", { disk = { seconds = 0.4 } } },
+		{ "disk-write", "failed", { disk = { seconds = 2.1 } }, "very slow: a synced write of 4 KiB took 2.1 s" },
+		{ "disk-space", "ok", { disk = { bytes = 5e6, holds = { state = true } } } },
+		{ "disk-space", "unusual", { disk = { bytes = 200e6 } } },
+		{ "disk-space", "failed", { disk = { bytes = 70e6 } }, "nearly full" },
+		{ "disk-space", "failed", { disk = { inodes = 9 } }, "nearly full" },
+		{ "disk-space", "failed", { disk = { bytes = 1e9 } }, "until 2.3 GB", answers = { a = { verdict = "quorum", db_size = 2000000000 } } },
+		{ "disk-space", "ok", { disk = { bytes = 1e9, holds = { wal = true } } }, answers = { a = { verdict = "quorum", db_size = 2000000000 } } },
+		{ "port", "ok", { port = { peer = { seconds = 0.3 } } } },
+		{ "port", "unusual", { port = { peer = { seconds = 0.8 } } } },
+		{ "port", "failed", { port = { peer = { seconds = 2.2 } } }, "the test port failed" },
+		{ "peer", "ok", link { seconds = 0.08 } },
+		{ "peer", "ok", link { seconds = 0.4, election_timeout = 5 } },
+		{ "peer", "unusual", link { seconds = 0.4 } },
+		{ "peer", "unusual", link { lost = 1 } },
+		{ "peer", "unusual", link { lost = 9, burst = true } },
+		{ "peer", "unusual", link { lost = 20, election_timeout = 10 } },
+		{ "peer", "unusual", link { late = 2.5, election_timeout = 10 } },
+		{ "peer", "failed", link { seconds = 0.8 }, "half of etcd's default election timeout, 1.0 s; check the network link on b" },
+		{ "peer", "failed", link { seconds = 0.3, election_timeout = 0.5 }, "half of etcd's election timeout, 500 ms" },
+		{ "peer", "failed", link { lost = 20 }, "a round trip between this node and b" },
+		{ "peer", "failed", link { late = 2.5 }, "diagnose` on b" },
+		{ "peer", "failed", link { large = "silent" }, "large packets are lost or very slow.*MTU on b" },
+		{ "etcd-lag", "ok", {}, me = "c", answers = behind(900) },
+		{ "etcd-lag", "unusual", {}, me = "c", answers = behind(9000) },
+		{ "etcd-fsync", "ok", fsync(5000, 0.004, 0.064) },
+		{ "etcd-fsync", "unusual", fsync(5000, 0.03, 0.256) },
+		{ "etcd-fsync", "unusual", fsync(30, 2, math.huge) }, -- one stall
+		{ "etcd-fsync", "unusual", fsync(200, 0.3, 0.008) },
+		{ "etcd-fsync", "unusual", fsync(200, 0.3, 0.512), "300 ms on average since etcd started.*may be over" },
+		{ "etcd-fsync", "unusual", fsync(5000, 0.04, 2.048), "99 %% within 2.0 s.*may be over" },
+		{ "etcd-leader-changes", "ok", elections(4, 60) },
+		{ "etcd-leader-changes", "ok", elections(40, 300 * 86400) },
+		{ "etcd-leader-changes", "unusual", elections(40, 86400) },
+		{ "etcd-leader-changes", "unusual", elections(40, 3600), "40 since etcd started 1h0m ago.*may be over" },
+	} do
+		local name, result, measured, step = table.unpack(case)
+		it(("of %s is %s %s a step: %s"):format(name, result, step and "with" or "without", step or ""), function()
+			local _, problems, found = diagnosis.run { measured = measured, answers = case.answers, me = case.me }
+			local check = tables.find(found.checks, "name", name)
+			assert.same({ result == "failed" and result or "ok", result == "unusual" or nil }, { check.result, check.stands_out })
+			assert.same({}, problems)
+			assert.matches(step or "^nothing", found.advice[1])
+		end)
+	end
+
+	it("fails for a learner that is far behind", function()
+		local _, _, found = diagnosis.run { members = { { name = "a", learner = true }, "b", "c" },
+			answers = { a = { verdict = "learner", applied = 10 }, b = { verdict = "quorum", applied = 9010 } } }
+		assert.equal("failed", tables.find(found.checks, "name", "etcd-lag").result)
+		assert.matches("local etcd is 9000 entries behind; wait", table.concat(found.advice, "\n"))
+	end)
 end)
 
 describe("diagnose --json", function()
@@ -222,7 +296,7 @@ describe("the test of a peer", function()
 			["core.net"] = setmetatable({ handshake = handshake }, { __index = require "core.net" }),
 			["diagnose.connection"] = { try = function() return { seconds = 0 } end },
 		})
-		local samples = peers.measure { run = { policy = { etcd = { tls = {} } } }, timeout = 20, left = function() return 20 end,
+		local samples = peers.measure { run = { policy = { etcd = { tls = {}, extra = {} } } }, timeout = 20, left = function() return 20 end,
 			facts = { me = { peer_urls = {} }, data_dir = {}, clusters = {}, probes = { b = { peer_url = "http://127.0.0.2:2380" } } } }[1].samples
 		assert.equal(34, #samples)
 		assert.same({}, tables.filter(samples, function(one) return one.paced and one.code end))

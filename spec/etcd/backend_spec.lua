@@ -17,14 +17,15 @@ describe("etcd.backend", function()
 	end)
 
 	it("reads the times of fsync from its histogram, and the leader changes", function()
-		local lines = { "", "etcd_server_leader_changes_seen_total 3" }
+		local lines = { "", "etcd_server_leader_changes_seen_total 3", "process_start_time_seconds 1.7995e+09" }
 		for _, line in ipairs { 'bucket{le="0.001"} 50', 'bucket{le="0.002"} 98', 'bucket{le="0.004"} 99',
 			'bucket{le="+Inf"} 100', "sum 0.25", "count 100" } do
 			table.insert(lines, "etcd_disk_wal_fsync_duration_seconds_" .. line)
 		end
 		testing.http { ["GET " .. URL .. "/metrics"] = table.concat(lines, "\n") }
 		local metrics = backend.metrics(VIA)[URL]
-		assert.same({ { count = 100, mean = 0.0025, p99 = 0.004 }, 3 }, { metrics.fsync, metrics.leader_changes })
+		assert.same({ { count = 100, mean = 0.0025, p99 = 0.004 }, 3, 1799500000 },
+			{ metrics.fsync, metrics.leader_changes, metrics.started })
 	end)
 
 	it("clears nothing while CORRUPT is active; resolve it first", function()

@@ -87,15 +87,16 @@ end
 local ERRORS = { refused = "Connection refused", timeout = "Connection timed out" }
 
 -- Connections end as the probe's have. Of the rest, `lost` time out. They take `seconds`, and the clock is `ahead`.
--- `large` is the outcome of the large request. With `burst`, none of the connections is paced.
+-- `large` is the outcome of the large request. With `burst`, none of the connections is paced. The small request
+-- times out after `late` seconds.
 local function peer_like(probe, given)
 	local code = probe.verdict == "refused" and "refused" or probe.peer_connect_error
 		or probe.verdict == "unknown" and not probe.cluster_id and probe.code
 	local outcome = ({ refused = "refused", timeout = "dropped", dns = "broken", tls = "broken" })[code] or "responded"
 	local ahead, seconds = given.ahead or 0, given.seconds or 0.002
 	local peer = { name = probe.name, url = probe.peer_url, samples = {}, unresolved = code == "dns" and probe.why or nil,
-		large = { outcome = given.large or outcome, seconds = 2 },
-		request = { outcome = outcome, seconds = seconds,
+		election_timeout = given.election_timeout, large = { outcome = given.large or outcome, seconds = 2 },
+		request = { outcome = given.late and "silent" or outcome, seconds = given.late or seconds, error = given.late and "no response",
 			offset = outcome == "responded" and { least = ahead - 0.1, most = ahead + 0.9 } or nil } }
 	for i = 1, peer.unresolved and 0 or 20 do
 		local failure = i <= (given.lost or 0) and "timeout" or ERRORS[code] and code
@@ -109,13 +110,15 @@ local function measurements(f, given)
 	local measured = {
 		service = overlay({ suspended = {} }, given.service),
 		program = given.program or { path = "/usr/bin/etcd", version = "3.4.23" },
-		disk = { overlay({ path = "/var/lib/etcd", mount = "/var/lib/etcd", bytes = f.host.full and 0 or 8e9, inodes = 500000,
-			seconds = 0.003 }, given.disk), blocked = given.blocked, store = given.store },
+		disk = { overlay({ path = "/var/lib/etcd", holds = { data = true, state = true }, mount = "/var/lib/etcd",
+			bytes = f.host.full and 0 or 8e9, inodes = 500000, seconds = 0.003 }, given.disk), blocked = given.blocked, store = given.store },
 		cpu = overlay({ window = f.me.running and 0.3, ran = 0.005, waited = 0.001 }, given.cpu),
 		port = {}, peer = {}, alert = given.alert or { scraped = true },
 		inbound = overlay({ port = f.me.running and 2380, working = 4, stalled = 0, expected = true }, given.inbound),
 		etcd = { metrics = f.me.running and { fsync = { count = 90, mean = 0.0031, p99 = 0.008 }, leader_changes = 1 } },
 	}
+	if given.etcd then overlay(measured.etcd.metrics, given.etcd) end
+	measured.etcd.uptime = given.uptime
 	for i, kind in ipairs { "peer", "client" } do
 		measured.port[i] = overlay({ url = f.me[kind .. "_urls"][1], kind = kind, own = true, listens = f.me.running ~= nil, queued = 0,
 			outcome = f.me.running and "responded" or "refused", seconds = 0.001 }, (given.port or {})[kind])

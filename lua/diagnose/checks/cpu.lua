@@ -5,7 +5,6 @@ local fs = require "core.fs"
 local net = require "core.net"
 local duration = require "util.duration"
 local sockets = require "util.sockets"
-local tables = require "util.tables"
 local task = require "core.task"
 
 ---@class CpuMeasurement  All are seconds, and nil if etcd's process is not visible.
@@ -16,7 +15,7 @@ local task = require "core.task"
 local cpu = { name = "cpu" }
 
 local WINDOW = 0.3 -- seconds; three periods of a CPU quota
-local STARVED = 50 -- times as long waiting as running
+local STARVED = 20 -- times as long waiting as running; with four busy processes for each CPU, it is about 5
 
 local function statistics(pid)
 	local ran, waited = 0, 0
@@ -50,15 +49,11 @@ function cpu.judge(measured, view)
 	end
 	local detail = ("in %s, etcd's threads ran for %s, and waited %s for a CPU"):format(duration.measured(window),
 		duration.measured(ran), duration.measured(waited))
-	local unexplained = tables.find(view.problems, "symptom", true)
-	local troubled = unexplained or tables.any((view.facts.supervisor or {}).problems or {}, function(problem)
-		return problem.severity ~= "notice"
-	end)
-	if not (troubled and waited > window and waited > STARVED * ran) then return view.ok("cpu", nil, detail) end
+	if waited <= window then return view.ok("cpu", nil, detail) end
+	if waited <= STARVED * ran then return view.unusual("cpu", nil, detail) end
 	view.fail("cpu", nil, detail)
-	view.blame { stage = unexplained and "environment" or "latent", inferred = true,
-		detail = "etcd is starved of CPU time: " .. detail,
-		advice = "raise its CPU limit (CPUQuota= in the unit, or its cgroup's), or stop what overloads this node (`top`)" }
+	view.suspect("etcd is starved of CPU time: " .. detail,
+		"raise its CPU limit (CPUQuota= in the unit, or its cgroup's), or stop what overloads this node (`top`)")
 end
 
 return cpu

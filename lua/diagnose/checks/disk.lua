@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local proc = require "core.proc"
+local clusters = require "facts.clusters"
 local datadir = require "etcd.storage.datadir"
 local duration = require "util.duration"
 local fork = require "util.fork"
@@ -16,6 +17,7 @@ local task = require "util.task"
 
 ---@class VolumeMeasurement
 ---@field path string  the first of this node's directories on it
+---@field holds table<"data"|"wal"|"state", true>  those that it has. The WAL counts only if it has its own directory
 ---@field mount string
 ---@field bytes integer?  available
 ---@field inodes integer?
@@ -32,12 +34,17 @@ local disk = { name = "disk" }
 
 local TLS_KEYS = { "cert", "key", "ca", "peer_cert", "peer_key", "peer_ca" }
 
+local SLOW_WRITE = 0.1 -- seconds; etcd's default heartbeat interval
+local EXTREME_WRITE = 1 -- seconds; its default election timeout, and the time at which it warns of a slow fdatasync
+local WAL_FILE = 64e6 -- bytes
+local KEPT_FILES = 5 -- etcd's default for WAL files, and for snapshots
+local MIN_INODES = 32 -- for those files, their successors and the state files
+
+---@return {use: string, path: string}[]
 local function directories(policy)
-	local place, list = datadir.of(policy), {}
-	for _, path in ipairs { place.path or false, place.wal_dir or false, policy.state_dir } do
-		list[#list + 1] = path or nil
-	end
-	return list
+	local place = datadir.of(policy)
+	return tables.filter({ { use = "data", path = place.path }, { use = "wal", path = place.wal_dir },
+		{ use = "state", path = policy.state_dir } }, function(directory) return directory.path end)
 end
 
 local function real(path)
@@ -58,8 +65,8 @@ end
 -- Returns the first of the service's paths that its unit keeps it from using.
 local function find_blocked(policy, unit)
 	local store = permissions.backup_directory(policy)
-	for _, path in ipairs(directories(policy)) do
-		local block = blocks(unit, path, "write")
+	for _, directory in ipairs(directories(policy)) do
+		local block = blocks(unit, directory.path, "write")
 		if block then return block end
 	end
 	for _, key in ipairs(TLS_KEYS) do
@@ -86,13 +93,15 @@ end
 function disk.measure(input)
 	local policy, volumes, seen = input.run.policy, {}, {}
 	local mountinfo = fs.read "/proc/self/mountinfo" or ""
-	for _, path in ipairs(directories(policy)) do
+	for _, directory in ipairs(directories(policy)) do
+		local path = directory.path
 		local stat = fs.stat(path, { follow = true })
 		if stat and not seen[stat.device] then
-			seen[stat.device] = true
-			table.insert(volumes, { path = path, mount = mounts.holding(mountinfo, real(path)) or "/",
-				bytes = fs.available(path), inodes = fs.inodes(path) })
+			seen[stat.device] = { path = path, holds = {}, mount = mounts.holding(mountinfo, real(path)) or "/",
+				bytes = fs.available(path), inodes = fs.inodes(path) }
+			table.insert(volumes, seen[stat.device])
 		end
+		if stat then seen[stat.device].holds[directory.use] = true end
 	end
 	local listing = task.spawn(list_store, policy, input.timeout)
 	task.map(volumes, function(volume)
@@ -109,12 +118,27 @@ function disk.measure(input)
 	return volumes
 end
 
+-- etcd needs its next WAL file, and a second copy of its database to defragment it or to receive the leader's.
+local function judge_reserve(volume, detail, view)
+	local probe = volume.holds.data and clusters.probe_at(view.facts, view.facts.me.peer_urls[1]) or {}
+	local spare, inodes = volume.bytes - (probe.db_size or 0), volume.inodes or math.huge
+	if spare >= 2 * WAL_FILE and inodes >= MIN_INODES then
+		return (spare < KEPT_FILES * WAL_FILE and view.unusual or view.ok)("disk-space", volume.path, detail)
+	end
+	view.fail("disk-space", volume.path, detail)
+	view.blame { stage = "latent", detail = ("the disk of %s is nearly full: %s"):format(volume.path, detail),
+		advice = ("enlarge that volume, or delete other files on it, until %s and %d inodes are free. Do not delete anything "
+			.. "in `member`"):format(members.size(KEPT_FILES * WAL_FILE + (probe.db_size or 0)), MIN_INODES) }
+end
+
 local function judge_space(volume, view)
 	if not volume.bytes then return view.skip("disk-space", volume.path, "this user cannot examine it") end
 	local bytes = volume.bytes == math.maxinteger and "no size limit" or members.size(volume.bytes) .. " free"
 	local inodes = volume.inodes and volume.inodes ~= math.maxinteger and (", %d inodes free"):format(volume.inodes) or ""
-	local report = view.facts.host.full == volume.path and view.fail or view.ok
-	report("disk-space", volume.path, ("%s%s on the volume at %s"):format(bytes, inodes, volume.mount))
+	local detail = ("%s%s on the volume at %s"):format(bytes, inodes, volume.mount)
+	if view.facts.host.full == volume.path then return view.fail("disk-space", volume.path, detail) end
+	if volume.holds.data or volume.holds.wal then return judge_reserve(volume, detail, view) end
+	view.ok("disk-space", volume.path, detail)
 end
 
 -- systemd skips a sandbox that it cannot set up, and other settings can make a path writable again. So a setting counts
@@ -148,10 +172,20 @@ local function judge_access(block, view)
 	end
 end
 
+local function judge_time(volume, view)
+	local detail = "a synced write of 4 KiB took " .. duration.measured(volume.seconds)
+	if volume.seconds < EXTREME_WRITE then
+		return (volume.seconds > SLOW_WRITE and view.unusual or view.ok)("disk-write", volume.path, detail)
+	end
+	view.fail("disk-write", volume.path, detail)
+	view.suspect(("the disk of %s is very slow: %s"):format(volume.path, detail),
+		"check the volume's I/O limits and load, and the kernel log (dmesg)")
+end
+
 local function judge_write(volume, view)
 	local host, path = view.facts.host, volume.path
 	if volume.seconds then
-		return view.ok("disk-write", path, "a synced write of 4 KiB took " .. duration.measured(volume.seconds))
+		return judge_time(volume, view)
 	elseif volume.code ~= "timeout" and volume.code ~= "io" then -- this command's rights need not be the service's
 		local read_only = tables.find(host.denied, "path", path) or {}
 		return (read_only.read_only and view.fail or view.skip)("disk-write", path, volume.error)

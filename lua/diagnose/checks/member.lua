@@ -13,9 +13,18 @@ local task = require "util.task"
 
 ---@class MemberMeasurement
 ---@field metrics BackendMetrics?
+---@field uptime number?  seconds since etcd started
 ---@field login {error: string?, code: Code?}?  if the policy has a user
 
 local member = { name = "etcd" }
+
+local FAR_BEHIND = 5000 -- entries; a leader keeps that many for a slow follower, and then sends a snapshot
+local HEARTBEAT = 0.1 -- seconds; etcd's default interval
+local ADVISED_FSYNC = 0.01 -- seconds, by etcd's FAQ
+local ALERT_FSYNC = 1.024 -- seconds; the bucket above which the 99th percentile raises etcd's own critical alert
+local MIN_SYNCS = 100 -- so that the 99th percentile leaves out a single stall
+local ALERT_CHANGES = 4 / 900 -- leader changes a second, at which etcd's own alert fires
+local MANY_CHANGES, EXTREME_CHANGES = 5, 20 -- more than a rollout causes, and more than one outage does
 
 local function own_probe(f)
 	return clusters.probe_at(f, f.me.peer_urls[1]) or {}
@@ -39,7 +48,8 @@ function member.measure(input)
 	local via = { endpoints = { url }, api = "/v3", tls = certificates.for_clients(input.run.policy.etcd.tls) }
 	local attempt = task.spawn(try_login, input, own_probe(input.facts))
 	local metrics = url and (task.within(input.timeout, backend.metrics, via) or {})[url]
-	return { metrics = metrics or nil, login = attempt:join() }
+	return { metrics = metrics or nil, uptime = metrics and metrics.started and task.time() - metrics.started or nil,
+		login = attempt:join() }
 end
 
 local function judge_leader(cluster, probe, view)
@@ -60,10 +70,15 @@ end
 local function judge_lag(cluster, probe, view)
 	local status = cluster and tables.find(members.of(view.facts, cluster), "probe", probe) or {}
 	if not status.raft_lag then return view.skip("etcd-lag", nil, "local etcd reports no Raft index") end
-	local behind = status.raft_lag > 0 and probe.verdict == "no-quorum"
-	local report = behind and view.fail or view.ok
-	report("etcd-lag", nil, ("%d %s behind"):format(status.raft_lag,
-		status.raft_lag == 1 and "entry" or "entries"))
+	local detail = ("%d %s behind"):format(status.raft_lag, status.raft_lag == 1 and "entry" or "entries")
+	if status.raft_lag > 0 and probe.verdict == "no-quorum" then return view.fail("etcd-lag", nil, detail) end
+	if status.raft_lag < FAR_BEHIND then return view.ok("etcd-lag", nil, detail) end
+	if probe.verdict == "quorum" then
+		return view.unusual("etcd-lag", nil, detail .. " the leader's later probe, but it was up to date at its own")
+	end
+	view.fail("etcd-lag", nil, detail)
+	view.blame { stage = "latent", inferred = true, detail = "local etcd is " .. detail,
+		advice = "wait for it to catch up. If that number does not fall, check this node's disk and its link to the leader" }
 end
 
 local function judge_alarms(cluster, view)
@@ -83,18 +98,40 @@ local function judge_login(attempt, view)
 	view.blame { stage = "latent", detail = "this node can neither take backups nor change members: " .. attempt.error }
 end
 
-local function judge_figures(metrics, view)
-	local fsync = metrics.fsync
-	local reason = view.running and "etcd's /metrics is unavailable, or lacks it" or "no running etcd is visible"
-	if fsync then
-		view.ok("etcd-fsync", nil, ("%s on average since etcd started%s"):format(duration.measured(fsync.mean),
-			fsync.p99 < math.huge and (", 99 %% within %s"):format(duration.measured(fsync.p99)) or ""))
-	else
-		view.skip("etcd-fsync", nil, reason)
-	end
-	if not metrics.leader_changes then return view.skip("etcd-leader-changes", nil, reason) end
-	view.ok("etcd-leader-changes", nil,
-		("%d since etcd started, counting the first election"):format(metrics.leader_changes))
+local function skip_figure(name, view)
+	view.skip(name, nil, view.running and "etcd's /metrics is unavailable, or lacks it" or "no running etcd is visible")
+end
+
+-- A figure since etcd's start may describe a fault that is over. So it fails no test, and its step says so.
+local function note_history(view, detail, step)
+	view.blame { stage = "latent", inferred = true, detail = detail,
+		advice = ("that may be over. If %s"):format(step) }
+end
+
+local function judge_fsync(fsync, view)
+	if not fsync then return skip_figure("etcd-fsync", view) end
+	local detail = ("%s on average since etcd started%s"):format(duration.measured(fsync.mean),
+		fsync.p99 < math.huge and (", 99 %% within %s"):format(duration.measured(fsync.p99)) or "")
+	local often = fsync.count >= MIN_SYNCS and fsync.mean > HEARTBEAT and fsync.p99 / 2 > HEARTBEAT
+	local extreme = often or fsync.count >= 10 * MIN_SYNCS and fsync.p99 > ALERT_FSYNC
+	local report = (extreme or fsync.mean > ADVISED_FSYNC) and view.unusual or view.ok
+	report("etcd-fsync", nil, detail)
+	if not extreme then return end
+	note_history(view, "syncs of etcd's WAL have been very slow: " .. detail,
+		"the metric etcd_disk_wal_fsync_duration_seconds still shows slow ones, check the volume's I/O limits and load, "
+			.. "or move etcd to a faster disk")
+end
+
+local function judge_elections(count, uptime, view)
+	if not count then return skip_figure("etcd-leader-changes", view) end
+	local detail = ("%d since etcd started%s, counting the first election"):format(count,
+		uptime and (" %s ago"):format(duration.format(math.floor(uptime))) or "")
+	local daily = count >= MANY_CHANGES and count >= (uptime or 0) / 86400
+	local report = daily and view.unusual or view.ok
+	report("etcd-leader-changes", nil, detail)
+	if not uptime or count < math.max(EXTREME_CHANGES, ALERT_CHANGES * uptime) then return end
+	note_history(view, "the leader has changed very often: " .. detail,
+		"that number still rises, run `etcd-bootstrap diagnose` on the other nodes, and look for a slow disk, CPU or link")
 end
 
 ---@param measured MemberMeasurement
@@ -105,7 +142,9 @@ function member.judge(measured, view)
 	judge_lag(cluster, probe, view)
 	judge_alarms(cluster, view)
 	if measured.login then judge_login(measured.login, view) end
-	judge_figures(measured.metrics or {}, view)
+	local metrics = measured.metrics or {}
+	judge_fsync(metrics.fsync, view)
+	judge_elections(metrics.leader_changes, measured.uptime, view)
 end
 
 return member

@@ -6,7 +6,9 @@ local certificates = require "etcd.certificates"
 local clusters = require "facts.clusters"
 local connection = require "diagnose.connection"
 local duration = require "util.duration"
+local launches = require "launch.launches"
 local liveness = require "facts.liveness"
+local overrides = require "etcd.overrides"
 local tables = require "util.tables"
 local task = require "util.task"
 
@@ -14,6 +16,7 @@ local task = require "util.task"
 ---@field name string
 ---@field url string
 ---@field gone boolean?  the provider lists no running instance for it, or only a surplus one
+---@field election_timeout number?  seconds, if this node's is known to be set
 ---@field request Connection
 ---@field large Connection?  a request and a response that need packets of the full size
 ---@field samples {seconds: number?, error: string?, code: Code?, paced: boolean?}[]  of TCP handshakes
@@ -30,6 +33,10 @@ local SYN_REPEATED = 1 -- seconds, after which Linux repeats a lost SYN
 local CONNECT_TIMEOUT = 0.9 * SYN_REPEATED -- a repetition would hide the loss
 local LARGE = "//" .. ("x"):rep(2000) -- etcd redirects this path, and so sends it back
 local MAX_OFFSET = 1 -- seconds, at which etcd warns too
+local ELECTION_TIMEOUT = 1 -- seconds; etcd's default
+-- Round trips in an election timeout. etcd's tuning guide asks for ten, and an election with a pre-vote takes two.
+local ADVISED_TRIPS, MIN_TRIPS = 10, 2
+local NARROW = 4 -- times as long as the small request took, which even a slow link allows the large one
 
 local LOOK = "`ip -s link`, `tc qdisc show` and `nft list ruleset` show its errors, shaping and firewall"
 
@@ -113,18 +120,27 @@ local function send_requests(peer, tls, timeout)
 	return true
 end
 
+local function election_timeout(run, f)
+	local launch = f.me.running and launches.read(run.state).running
+	local milliseconds = tonumber(launch and overrides.of_launch(launch, "election-timeout")
+		or overrides.setting(run.policy, "election-timeout"))
+	return milliseconds and milliseconds / 1000
+end
+
 ---@param input CheckInput
 ---@return PeerMeasurement[]
 function peers.measure(input)
 	local tls = certificates.for_peers(input.run.policy.etcd.tls)
+	local election = election_timeout(input.run, input.facts)
 	return assert(task.map(targets(input.facts), function(peer)
+		peer.election_timeout = election
 		assert(task.all(function() return take_samples(peer, input.left) end,
 			function() return send_requests(peer, tls, input.timeout) end))
 		return peer
 	end))
 end
 
--- Returns the number of handshakes that succeeded, and a description of all.
+-- Returns the number of handshakes that succeeded, a description of all, and their median time.
 local function summarize(samples)
 	local times, errors, parts = {}, {}, {}
 	for _, one in ipairs(samples) do
@@ -136,19 +152,33 @@ local function summarize(samples)
 	for _, message in ipairs(tables.sorted(errors)) do
 		table.insert(parts, ("%s (%d)"):format(message, errors[message]))
 	end
-	return #times, table.concat(parts, "; ")
+	return #times, table.concat(parts, "; "), times[(#times + 1) // 2]
+end
+
+local function classify_time(peer, round_trip)
+	local trips = (peer.election_timeout or ELECTION_TIMEOUT) / round_trip
+	return trips < MIN_TRIPS and "slow" or trips < ADVISED_TRIPS and "unusual" or "works"
+end
+
+-- A link that is only slow looks the same, but then both members stay healthy.
+local function classify_narrow(peer, f)
+	local unhealthy = tables.any({ peer.url, f.me.peer_urls[1] }, function(url)
+		return (clusters.probe_at(f, url) or {}).verdict == "no-quorum"
+	end)
+	return unhealthy and "narrow" or peer.large.seconds > NARROW * peer.request.seconds and "doubtful" or "unusual"
 end
 
 -- Returns what the connections show, and their description.
 local function classify(peer, f)
-	local request, connected, text = peer.request, summarize(peer.samples)
+	local request, connected, text, median = peer.request, summarize(peer.samples)
 	local probe = clusters.probe_at(f, peer.url) or {}
 	local responds = request.outcome == "responded" or clusters.is_etcd(probe) and not probe.peer_connect_error
 	local refused = #tables.filter(peer.samples, function(one) return one.code == "refused" end)
 	local lost = tables.filter(peer.samples, function(one) return one.code and one.code ~= "refused" end)
 	if connected == 0 and refused == 0 and responds then
-		return "works", peer.unresolved and "etcd responds, but its host name is slow to resolve"
-			or "etcd responds, but connecting takes more than " .. duration.measured(CONNECT_TIMEOUT)
+		if peer.unresolved then return "unusual", "etcd responds, but its host name is slow to resolve" end
+		return classify_time(peer, CONNECT_TIMEOUT) == "slow" and "slow" or "unusual",
+			"etcd responds, but connecting takes more than " .. duration.measured(CONNECT_TIMEOUT)
 	elseif peer.unresolved then
 		return "unresolved", request.error or peer.unresolved
 	elseif connected == 0 and refused < MIN_LOST and lost[1] then
@@ -157,14 +187,15 @@ local function classify(peer, f)
 		return "lossy", text
 	elseif connected == 0 then
 		return "refused", text
-	elseif request.outcome == "silent" then
-		return responds and "works" or "silent", ("%s; %s"):format(text, request.error)
-	elseif lost[1] or (peer.large or {}).outcome ~= "silent" then
-		return "works", text
 	end
-	-- A link that is only slow looks the same, but then both members stay healthy.
-	local own = clusters.probe_at(f, f.me.peer_urls[1]) or {}
-	return (probe.verdict == "no-quorum" or own.verdict == "no-quorum") and "narrow" or "works",
+	local speed = classify_time(peer, median)
+	if request.outcome == "silent" then
+		local late = request.seconds >= (peer.election_timeout or ELECTION_TIMEOUT) and "late" or "unusual"
+		return not responds and "silent" or speed == "slow" and speed or late, ("%s; %s"):format(text, request.error)
+	elseif lost[1] or (peer.large or {}).outcome ~= "silent" then
+		return speed == "works" and lost[1] and "unusual" or speed, text
+	end
+	return speed == "slow" and speed or classify_narrow(peer, f),
 		("%s; a small request got a response in %s, but one of 2 kB none within %s"):format(text,
 			duration.measured(request.seconds), duration.measured(peer.large.seconds))
 end
@@ -176,7 +207,8 @@ local function judge_tls(peer, view)
 	elseif net.url(peer.url).scheme ~= "https" then
 		view.skip("peer-tls", peer.name, "the peer URL does not use TLS")
 	elseif peer.request.outcome == "responded" then
-		view.ok("peer-tls", peer.name, "handshake and response in " .. duration.measured(peer.request.seconds))
+		local report = peer.request.seconds > (peer.election_timeout or ELECTION_TIMEOUT) and view.unusual or view.ok
+		report("peer-tls", peer.name, "handshake and response in " .. duration.measured(peer.request.seconds))
 	else
 		view.skip("peer-tls", peer.name, peer.request.error or "no response")
 	end
@@ -215,8 +247,34 @@ local function suspect(failing, working)
 	return failing[2] and "this node" or "this node and on " .. failing[1].name
 end
 
+local function advise_mtu(failing, working)
+	return ("correct the MTU on %s, so that it fits the network (`ip link`), or remove what drops or throttles large "
+		.. "packets there (`nft list ruleset`, `tc qdisc show`)"):format(suspect(failing, working))
+end
+
+local function blame_delays(by_kind, working, view)
+	local slow, late, doubtful = by_kind.slow, by_kind.late, by_kind.doubtful
+	if slow[1] then
+		local set = slow[1].election_timeout
+		view.suspect(("a round trip between this node and %s takes more than half of etcd's %selection timeout, %s")
+			:format(names_of(slow), set and "" or "default ", duration.measured(set or ELECTION_TIMEOUT)),
+			{ ("check the network link on %s: %s"):format(suspect(slow, working), LOOK),
+				"If the nodes are that far apart, set ETCD_HEARTBEAT_INTERVAL to one round trip and ETCD_ELECTION_TIMEOUT to "
+					.. "ten, in milliseconds, in the policy key `etcd.extra` on every node" })
+	end
+	if late[1] then
+		view.suspect(("etcd on %s responded to the probe, but not to a later request"):format(names_of(late)),
+			"run `etcd-bootstrap diagnose` on " .. names_of(late))
+	end
+	if doubtful[1] then
+		view.suspect(("large packets are lost or very slow between this node and %s"):format(names_of(doubtful)),
+			advise_mtu(doubtful, working))
+	end
+end
+
 local function blame_links(by_kind, view)
-	local working = #by_kind.works + #by_kind.refused + #by_kind.silent
+	local working = #by_kind.works + #by_kind.unusual + #by_kind.late + #by_kind.refused + #by_kind.silent
+	blame_delays(by_kind, working, view)
 	local lossy, unreachable = by_kind.lossy, by_kind.unreachable
 	if lossy[1] then
 		view.blame { stage = "environment", replaces = { "port-filtered", "probe-failed" },
@@ -228,8 +286,7 @@ local function blame_links(by_kind, view)
 	if by_kind.narrow[1] then
 		view.blame { stage = "environment",
 			detail = ("only small packets get through between this node and %s"):format(names_of(by_kind.narrow)),
-			advice = ("correct the MTU on %s, so that it fits the network (`ip link`), or remove what drops or throttles large "
-				.. "packets there (`nft list ruleset`, `tc qdisc show`)"):format(suspect(by_kind.narrow, working)) }
+			advice = advise_mtu(by_kind.narrow, working) }
 	end
 	if not unreachable[1] then return end
 	view.blame { stage = "environment",
@@ -250,7 +307,8 @@ end
 ---@param measured PeerMeasurement[]
 ---@param view CheckView
 function peers.judge(measured, view)
-	local by_kind = { works = {}, lossy = {}, narrow = {}, unreachable = {}, refused = {}, silent = {} }
+	local by_kind = { works = {}, unusual = {}, slow = {}, late = {}, doubtful = {}, lossy = {}, narrow = {},
+		unreachable = {}, refused = {}, silent = {} }
 	local skewed, compared = {}, 0
 	if not measured[1] then return view.skip("peer", nil, "no other node is known") end
 	for _, peer in ipairs(measured) do
@@ -258,7 +316,7 @@ function peers.judge(measured, view)
 		local reported = kind == "unreachable"
 			and tables.any(view.problems, function(problem) return (problem.peers or {})[peer.url] end)
 		if by_kind[kind] and not peer.gone and not reported then table.insert(by_kind[kind], peer) end
-		local report = kind == "works" and view.ok or view.fail
+		local report = kind == "works" and view.ok or kind == "unusual" and view.unusual or view.fail
 		report("peer", peer.name, text)
 		judge_tls(peer, view)
 		judge_clock(peer, view, skewed)

@@ -27,11 +27,13 @@ local ports = { name = "port" }
 local SETTINGS = { { "peer", "listen-peer-urls" }, { "client", "listen-client-urls" },
 	{ "client", "listen-client-http-urls" } }
 local LOOPBACK = { ["0.0.0.0"] = "127.0.0.1", ["::"] = "::1", localhost = "127.0.0.1" }
+local SLOW = 0.5 -- seconds
+local EXTREME = 2 -- seconds; two default election timeouts, since TLS can take this command one on an overloaded node
 
 -- Returns the value of a setting in the launch of a running etcd, and otherwise in the policy.
 local function listed(run, f, name)
 	local launch = (f.me.running or f.data_dir.locked) and launches.read(run.state).running
-	if launch then return overrides.flag(launch.argv, name) or launch.env["ETCD_" .. name:upper():gsub("-", "_")] end
+	if launch then return overrides.of_launch(launch, name) end
 	local peers, clients = identity.listen(run.policy, f)
 	local own = name == "listen-peer-urls" and peers or name == "listen-client-urls" and clients
 	return overrides.setting(run.policy, name) or own and table.concat(own, ",")
@@ -103,6 +105,14 @@ local function is_filtered(port)
 	return port.outcome == "dropped" and port.queued == 0 or port.outcome == "refused" and port.listens
 end
 
+-- The tests of the CPU and the disk may show why a port is slow, so this one names no cause.
+local function judge_time(port, view)
+	local detail = (port.outcome == "responded" and "response in " or "connected in ") .. duration.measured(port.seconds)
+	if port.seconds <= SLOW then return view.ok("port", port.url, detail) end
+	local report = port.seconds < EXTREME and view.unusual or view.fail
+	report("port", port.url, detail .. ", which includes this command's own work")
+end
+
 local function judge_port(port, view, filtered, taken)
 	local owner = intruder(port, view)
 	if owner then
@@ -117,8 +127,7 @@ local function judge_port(port, view, filtered, taken)
 	elseif port.outcome == "responded" or port.outcome == "broken" then
 		local failure = view.tls_error(view.facts.me.peer_urls[1], port.kind)
 		if failure then return view.fail("port", port.url, "connected, but TLS fails: " .. failure) end
-		return view.ok("port", port.url, (port.outcome == "responded" and "response in " or "connected in ")
-			.. duration.measured(port.seconds))
+		return judge_time(port, view)
 	elseif port.outcome == "refused" and not port.listens then
 		return view.skip("port", port.url, "connection refused, as nothing listens there"
 			.. (view.running and " in this network namespace" or " while etcd is not running"))
