@@ -55,8 +55,6 @@ describe("the first step of diagnose", function()
 		{ "names a stalled disk before the network", "^1%. the disk", { measured = { disk = STALLED, peer = { b = { lost = 7 } } } } },
 		{ "names a stalled disk if the voters run, but have no leader", "^1%. the disk.*%d%. no quorum",
 			{ answers = { a = "no-quorum", b = "no-quorum", c = "no-quorum" }, measured = { disk = STALLED } }, whole = true },
-		{ "names a write error", "^1%. cannot write: Input/output error; check",
-			{ measured = { disk = { seconds = false, code = "io", error = "cannot write: Input/output error" } } } },
 		{ "blames this node for loss to every peer", "^1%. the network loses.*link on this node:",
 			{ measured = { peer = { b = { lost = 7 }, c = { lost = 6 } } } } },
 		{ "blames the one peer with loss", "^1%. the network loses.*link on c:", { measured = { peer = { c = { lost = 7 } } } } },
@@ -216,6 +214,73 @@ describe("a measurement on a healthy node", function()
 			answers = { a = { verdict = "learner", applied = 10 }, b = { verdict = "quorum", applied = 9010 } } }
 		assert.equal("failed", tables.find(found.checks, "name", "etcd-lag").result)
 		assert.matches("local etcd is 9000 entries behind; wait", table.concat(found.advice, "\n"))
+	end)
+end)
+
+describe("an error from a volume", function()
+	local EROFS, REPAIR = "Read-only file system", "^the volume at /var/lib/etcd has failed.*dmesg.*Stop the service.*"
+	local FSCK = REPAIR .. "copy what is readable.*`umount /var/lib/etcd && fsck %-p /dev/sdb`.*Start the service$"
+	local NFS = { type = "nfs4", source = "server:/etcd" }
+	local function failure(text, code) return { seconds = false, error = "cannot write: " .. text, code = code or "io" } end
+
+	local function check(situation, name, result, step)
+		local _, _, found = diagnosis.run(situation)
+		assert.equal(result, tables.find(found.checks, "name", name).result)
+		assert.matches(step, found.advice[1])
+		return table.concat(found.advice, "\n")
+	end
+
+	for _, case in ipairs {
+		{ "on a writable mount", EROFS, "denied", "failed", FSCK },
+		{ "in a sandbox", EROFS, "denied", "not tested", "^nothing", { read_only = true } },
+		{ "in a sandbox, if the file system has failed", EROFS, "denied", "failed", FSCK, { read_only = true, failed = true } },
+		{ "for this user", "Permission denied", "denied", "not tested", "^nothing" },
+		{ "on ext4", "Input/output error", "io", "failed", FSCK },
+		{ "on XFS", "Structure needs cleaning", "io", "failed", REPAIR .. "check /dev/sdb with the tools of xfs", { type = "xfs" } },
+		{ "on NFS", "Stale file handle", "io", "failed", "server.*`umount /var/lib/etcd`, and mount", NFS },
+		{ "on the root file system", "Bad message", "io", "failed", "Reboot, so that [^`]*$", { point = "/" } },
+		{ "with space reported", "No space left on device", "io", "failed", "; free space or inodes" },
+		{ "with space reported", "Disk quota exceeded", "io", "failed", "raise its quota" },
+		{ "without a repair", "Too many open files", "io", "failed", "; correct that error" },
+	} do
+		it(("%s %s is %s"):format(case[2], case[1], case[4]), function()
+			check({ measured = { disk = failure(case[2], case[3]), mount = case[6] } }, "disk-write", case[4], case[5])
+		end)
+	end
+
+	it("replaces the advice to start etcd, or to mount the volume for writing", function()
+		local reason = "etcd exited: read-only file system. Mount the volume for writing"
+		for _, supervisor in ipairs { false, { state = "person", person = reason, state_dir_error = EROFS } } do
+			local advice = check({ disk = "member", supervisor = supervisor or nil, measured = { disk = failure(EROFS, "denied") } },
+				"disk-write", "failed", FSCK)
+			assert.not_matches("\n", advice)
+		end
+	end)
+
+	it("stops no running etcd for its state directory without a condition", function()
+		local disk = failure "Input/output error"
+		disk.holds = { state = true }
+		check({ measured = { disk = disk } }, "disk-write", "failed", "Once the cluster can do without this member, stop")
+	end)
+
+	it("fails disk-space if the volume cannot be examined", function()
+		check({ measured = { disk = { bytes = false, unexamined = failure "Input/output error" } } }, "disk-space", "failed", FSCK)
+	end)
+
+	it("fails disk-backups, and leaves the service running", function()
+		local step = "^backups fail, because the volume at /b has failed.*`umount /b"
+		local job = { name = "backup", condition = "failed", error = "cannot write /b/x: " .. EROFS, part_of = "backup" }
+		for _, situation in ipairs {
+			{ measured = { store = { path = "/b", error = "cannot list /b: Stale file handle", code = "io" }, mount = NFS } },
+			{ measured = { store = { path = "/b" }, mount = { failed = true } } },
+			{ measured = { store = { path = "/b" } }, supervisor = { jobs = { job } } },
+		} do
+			assert.not_matches("the service", check(situation, "disk-backups", "failed", step))
+		end
+		check({ measured = { store = { path = "/b", error = "timed out", code = "timeout" } } }, "disk-backups", "failed", "in time")
+		check({ measured = { store = { path = "/b" }, mount = { read_only = true } } }, "disk-backups", "ok", "^nothing")
+		check({ measured = { store = { path = "/b" } }, supervisor = { jobs = { job } },
+			host = { denied = { { path = "/b", wanted = "/b", read_only = true, backups = true } } } }, "disk-backups", "ok", "read%-only")
 	end)
 end)
 

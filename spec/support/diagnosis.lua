@@ -106,12 +106,17 @@ local function peer_like(probe, given)
 	return peer
 end
 
+local function mount(point, given)
+	return overlay({ point = point, type = "ext4", source = "/dev/sdb", read_only = false, failed = false }, given)
+end
+
 local function measurements(f, given)
 	local measured = {
 		service = overlay({ suspended = {} }, given.service),
 		program = given.program or { path = "/usr/bin/etcd", version = "3.4.23" },
-		disk = { overlay({ path = "/var/lib/etcd", holds = { data = true, state = true }, mount = "/var/lib/etcd",
-			bytes = f.host.full and 0 or 8e9, inodes = 500000, seconds = 0.003 }, given.disk), blocked = given.blocked, store = given.store },
+		disk = { overlay({ path = "/var/lib/etcd", holds = { data = true, state = true }, mount = mount("/var/lib/etcd", given.mount),
+			bytes = f.host.full and 0 or 8e9, inodes = 500000, seconds = 0.003 }, given.disk), blocked = given.blocked,
+			store = given.store and overlay({ mount = mount(given.store.path, given.mount) }, given.store) },
 		cpu = overlay({ window = f.me.running and 0.3, ran = 0.005, waited = 0.001 }, given.cpu),
 		port = {}, peer = {}, alert = given.alert or { scraped = true },
 		inbound = overlay({ port = f.me.running and 2380, working = 4, stalled = 0, expected = true }, given.inbound),

@@ -14,23 +14,36 @@ local sandbox = require "diagnose.sandbox"
 local shell = require "util.shell"
 local tables = require "util.tables"
 local task = require "util.task"
+local volume_faults = require "diagnose.volume_faults"
 
 ---@class VolumeMeasurement
----@field path string  the first of this node's directories on it
+---@field path string  the first of this node's directories on it, or its parent if it has yet to be created
+---@field absent boolean?  that is the case
 ---@field holds table<"data"|"wal"|"state", true>  those that it has. The WAL counts only if it has its own directory
----@field mount string
+---@field mount Mount
 ---@field bytes integer?  available
 ---@field inodes integer?
+---@field unexamined {error: string, code: Code}?  why those two are missing
 ---@field seconds number?  that the write took
 ---@field error string?  otherwise
 ---@field code Code?  nil if the file system cannot make the test
 
+---@class StoreMeasurement  The listing of a backup directory.
+---@field path string
+---@field mount Mount
+---@field error string?
+---@field code Code?
+
 ---@class DiskMeasurement
 ---@field [integer] VolumeMeasurement
 ---@field blocked SandboxBlock?
----@field store {path: string, error: string?, code: Code?}?  the listing of a backup directory
+---@field store StoreMeasurement?
 
 local disk = { name = "disk" }
+
+-- The problems whose advice is to start etcd, or to mount its volume for writing, which must wait for the repair.
+local NEED_ETCDS_VOLUME = { "etcd-down", "not-ready", "not-started", "member-down/local", "no-quorum/local",
+	"learner-stuck/local", "too-few-voters/local", "crash-loop" }
 
 local TLS_KEYS = { "cert", "key", "ca", "peer_cert", "peer_key", "peer_ca" }
 
@@ -79,11 +92,46 @@ local function find_blocked(policy, unit)
 end
 
 -- An object store is not tested, because only the service may have its credentials.
-local function list_store(policy, timeout)
+local function list_store(policy, mountinfo, timeout)
 	local path = permissions.backup_directory(policy)
 	if not path then return nil end
 	local _, message, code = task.within(timeout, policy.backup.to.list)
-	return { path = path, error = message, code = code }
+	return { path = path, mount = mounts.describe(mountinfo, code == "timeout" and path or real(path)), error = message,
+		code = code }
+end
+
+local function parent(path)
+	return path:match "^(.+)/." or "/"
+end
+
+-- Returns the volume of a directory, and what identifies it. Beside a running etcd, a missing directory only shows that
+-- this command has other mounts.
+local function examine(directory, mountinfo, running)
+	local path = directory
+	local stat, message, code = fs.stat(path, { follow = true })
+	while code == "missing" and not running and path ~= "/" do
+		path = parent(paths.absolute(path) or "/")
+		stat, message, code = fs.stat(path, { follow = true })
+	end
+	if not stat and code ~= "io" then return nil end
+	local volume = { path = path, absent = path ~= directory, holds = {}, mount = mounts.describe(mountinfo, real(path)) }
+	if stat then volume.bytes, message, code = fs.available(path) end
+	volume.inodes = volume.bytes and fs.inodes(path)
+	volume.unexamined = not volume.bytes and { error = message, code = code } or nil
+	return volume, stat and stat.device or volume.mount.point
+end
+
+local function find_volumes(policy, mountinfo, running)
+	local volumes, index = {}, {}
+	for _, directory in ipairs(directories(policy)) do
+		local volume, key = examine(directory.path, mountinfo, running)
+		if volume and key then
+			index[key] = index[key] or #volumes + 1
+			volumes[index[key]] = volumes[index[key]] or volume
+			volumes[index[key]].holds[directory.use] = true
+		end
+	end
+	return volumes
 end
 
 ---The write happens in a child process that holds none of our descriptors. If it blocks, it is left behind, and exits
@@ -91,19 +139,9 @@ end
 ---@param input CheckInput
 ---@return DiskMeasurement
 function disk.measure(input)
-	local policy, volumes, seen = input.run.policy, {}, {}
-	local mountinfo = fs.read "/proc/self/mountinfo" or ""
-	for _, directory in ipairs(directories(policy)) do
-		local path = directory.path
-		local stat = fs.stat(path, { follow = true })
-		if stat and not seen[stat.device] then
-			seen[stat.device] = { path = path, holds = {}, mount = mounts.holding(mountinfo, real(path)) or "/",
-				bytes = fs.available(path), inodes = fs.inodes(path) }
-			table.insert(volumes, seen[stat.device])
-		end
-		if stat then seen[stat.device].holds[directory.use] = true end
-	end
-	local listing = task.spawn(list_store, policy, input.timeout)
+	local policy, f, mountinfo = input.run.policy, input.facts, fs.read "/proc/self/mountinfo" or ""
+	local volumes = find_volumes(policy, mountinfo, f.me.running or f.data_dir.locked)
+	local listing = task.spawn(list_store, policy, mountinfo, input.timeout)
 	task.map(volumes, function(volume)
 		volume.seconds, volume.error, volume.code =
 			task.within(input.timeout, fork.call, volume.path, timed_write, volume.path)
@@ -116,6 +154,10 @@ function disk.measure(input)
 	volumes.blocked = unit and find_blocked(policy, unit) or nil
 	volumes.store = listing:join()
 	return volumes
+end
+
+local function is_etcds(volume)
+	return volume.holds.data or volume.holds.wal
 end
 
 -- etcd needs its next WAL file, and a second copy of its database to defragment it or to receive the leader's.
@@ -132,12 +174,14 @@ local function judge_reserve(volume, detail, view)
 end
 
 local function judge_space(volume, view)
-	if not volume.bytes then return view.skip("disk-space", volume.path, "this user cannot examine it") end
+	if volume.unexamined then
+		return (volume.unexamined.code == "io" and view.fail or view.skip)("disk-space", volume.path, volume.unexamined.error)
+	end
 	local bytes = volume.bytes == math.maxinteger and "no size limit" or members.size(volume.bytes) .. " free"
 	local inodes = volume.inodes and volume.inodes ~= math.maxinteger and (", %d inodes free"):format(volume.inodes) or ""
-	local detail = ("%s%s on the volume at %s"):format(bytes, inodes, volume.mount)
+	local detail = ("%s%s on the volume at %s"):format(bytes, inodes, volume.mount.point)
 	if view.facts.host.full == volume.path then return view.fail("disk-space", volume.path, detail) end
-	if volume.holds.data or volume.holds.wal then return judge_reserve(volume, detail, view) end
+	if is_etcds(volume) and not volume.absent then return judge_reserve(volume, detail, view) end
 	view.ok("disk-space", volume.path, detail)
 end
 
@@ -182,36 +226,77 @@ local function judge_time(volume, view)
 		"check the volume's I/O limits and load, and the kernel log (dmesg)")
 end
 
+local function describe_failure(mount, message)
+	return ("the volume at %s has failed: %s"):format(mount.point, message)
+end
+
+local function blame_broken(volume, message, view)
+	local replaces = is_etcds(volume) and tables.copy(NEED_ETCDS_VOLUME) or {}
+	if volume.holds.state then table.move({ "state-dir-unusable", "state-unknown" }, 1, 2, #replaces + 1, replaces) end
+	view.blame { stage = "node", detail = describe_failure(volume.mount, message), replaces = replaces,
+		advice = volume_faults.advise_repair(volume.mount, view.running and not is_etcds(volume) and "state" or "etcd") }
+end
+
+local function fault_of(failure, mount)
+	return failure and failure.error and volume_faults.of(failure.error, failure.code, mount)
+end
+
 local function judge_write(volume, view)
-	local host, path = view.facts.host, volume.path
-	if volume.seconds then
-		return judge_time(volume, view)
-	elseif volume.code ~= "timeout" and volume.code ~= "io" then -- this command's rights need not be the service's
-		local read_only = tables.find(host.denied, "path", path) or {}
-		return (read_only.read_only and view.fail or view.skip)("disk-write", path, volume.error)
-	end
-	view.fail("disk-write", path, volume.error)
-	if volume.code == "timeout" then
-		view.blame { stage = "node", detail = ("the disk of %s is stalled or very slow: %s"):format(path, volume.error),
-			advice = {
-				("if a snapshot or a backup tool has left it frozen, run `fsfreeze --unfreeze %s`")
-					:format(shell.word(volume.mount)),
-				"Otherwise check the volume's I/O limits and load, and the kernel log (dmesg)",
-			} }
-	elseif host.full ~= path then
+	local path = volume.path
+	if volume.seconds then return judge_time(volume, view) end
+	local denial = tables.find(view.facts.host.denied, "path", path) or {}
+	local fails = volume.code == "timeout" or fault_of(volume, volume.mount) or denial.read_only
+	local report = fails and view.fail or view.skip
+	report("disk-write", path, volume.error)
+end
+
+-- Returns the fault that it has blamed, if that is an error.
+local function blame_volume(volume, view)
+	local failure = fault_of(volume.unexamined, volume.mount) == "broken" and volume.unexamined or volume
+	local fault, point = fault_of(failure, volume.mount), volume.mount.point
+	if fault == "broken" then
+		blame_broken(volume, failure.error, view)
+	elseif volume.code == "timeout" then
+		view.blame { stage = "node", advice = {
+			("if a snapshot or a backup tool has left it frozen, run `fsfreeze --unfreeze %s`"):format(shell.word(point)),
+			"Otherwise check the volume's I/O limits and load, and the kernel log (dmesg)",
+		}, detail = ("the disk of %s is stalled or very slow: %s"):format(volume.path, volume.error) }
+	elseif fault == "full" and view.facts.host.full ~= volume.path then
 		view.blame { stage = "node", detail = volume.error,
-			advice = ("check the free space and quotas of the volume at %s, and the kernel log (dmesg) for its errors")
-				:format(volume.mount) }
+			advice = ("free space or inodes on the volume at %s, enlarge it, or raise its quota. Do not delete anything in "
+				.. "`member`"):format(point) }
+	elseif fault == "other" then
+		view.suspect(volume.error, "correct that error; the kernel log (dmesg) may show its cause")
 	end
+	return fault
+end
+
+-- A failed volume can often still be listed, so its options and the last backup count too. The service's own sandbox
+-- shows as a denial.
+local function find_store_failure(store, job, view)
+	if fault_of(store, store.mount) == "broken" then return store.error end
+	if store.mount.failed then return "its file system no longer accepts writes" end
+	local denied = tables.find(view.facts.host.denied, "backups", true)
+	local broken = job.condition == "failed" and not denied and volume_faults.of(job.error, "io", store.mount) == "broken"
+	return broken and job.error:find(store.path, 1, true) and job.error or nil
 end
 
 -- The supervisor hands its backups to another node if it cannot use the store, and then lists no problem.
-local function judge_store(store, view)
+local function judge_store(store, blamed, view)
+	local job = tables.find((view.facts.supervisor or {}).jobs, "name", "backup") or {}
+	local failure = find_store_failure(store, job, view)
+	if failure then
+		view.fail("disk-backups", store.path, failure)
+		if blamed[store.mount.point] then return end
+		return view.blame { stage = "latent", detail = "backups fail, because " .. describe_failure(store.mount, failure),
+			replaces = { "job-failed/backup" }, advice = volume_faults.advise_repair(store.mount, "backups") }
+	end
 	if not store.error then return view.ok("disk-backups", store.path, "the backups can be listed") end
-	if store.code ~= "io" then return view.skip("disk-backups", store.path, store.error) end
-	view.fail("disk-backups", store.path, store.error)
-	if (tables.find((view.facts.supervisor or {}).jobs, "name", "backup") or {}).condition == "failed" then return end
-	view.blame { stage = "latent", detail = "this node cannot use the backup store: " .. store.error }
+	if store.code ~= "io" and store.code ~= "timeout" then return view.skip("disk-backups", store.path, store.error) end
+	local message = store.code == "io" and store.error or "it could not be listed in time; check its mount and its server"
+	view.fail("disk-backups", store.path, message)
+	if job.condition == "failed" then return end
+	view.blame { stage = "latent", detail = "this node cannot use the backup store: " .. message }
 end
 
 ---@param measured DiskMeasurement
@@ -220,9 +305,13 @@ function disk.judge(measured, view)
 	for _, volume in ipairs(measured) do judge_space(volume, view) end
 	if not measured[1] then view.skip("disk-space", nil, "this node's directories do not exist, or are not visible") end
 	judge_access(measured.blocked, view)
-	for _, volume in ipairs(measured) do judge_write(volume, view) end
+	local blamed = {}
+	for _, volume in ipairs(measured) do
+		judge_write(volume, view)
+		blamed[volume.mount.point] = blame_volume(volume, view) == "broken"
+	end
 	if not measured[1] then view.skip("disk-write", nil, "this node's directories do not exist, or are not visible") end
-	if measured.store then judge_store(measured.store, view) end
+	if measured.store then judge_store(measured.store, blamed, view) end
 end
 
 return disk

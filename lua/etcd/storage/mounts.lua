@@ -79,16 +79,17 @@ function mounts.missing(dirs, mountinfo)
 	end
 end
 
-local MOUNT = "\n(%d+) (%d+) (%S+) (%S+) (%S+) ?(%S*)[^\n]*"
+local MOUNT = "\n(%d+) (%d+) (%S+) (%S+) (%S+) ?(%S*)([^\n]*)"
 
 local parsed = {} -- the last mount table, which callers ask about several paths
 
 local function parse(mountinfo)
 	if parsed.text == mountinfo then return parsed.list, parsed.listed end
 	local list, listed = {}, {}
-	for id, parent, device, root, point, flags in ("\n" .. mountinfo):gmatch(MOUNT) do
+	for id, parent, device, root, point, flags, rest in ("\n" .. mountinfo):gmatch(MOUNT) do
 		listed[id] = id ~= parent
-		list[#list + 1] = { id = id, parent = parent, device = device, root = root, point = unescape(point), flags = flags }
+		list[#list + 1] = { id = id, parent = parent, device = device, root = root, point = unescape(point), flags = flags,
+			rest = rest }
 	end
 	parsed = { text = mountinfo, list = list, listed = listed }
 	return list, listed
@@ -129,6 +130,25 @@ end
 function mounts.read_only(mountinfo, path)
 	local mount = table.remove(crossed(mountinfo, path))
 	return mount ~= nil and mount.flags:find "^ro" ~= nil
+end
+
+---@class Mount
+---@field point string  of the volume; "/" for the root file system
+---@field type string
+---@field source string  such as a device
+---@field read_only boolean  this mount is, though another of the same file system need not be
+---@field failed boolean  the file system has stopped writing. Some kernels do not show that
+
+---Describes the mount that holds an absolute path without symbolic links.
+---@param mountinfo string
+---@param path string
+---@return Mount
+function mounts.describe(mountinfo, path)
+	local mount = table.remove(crossed(mountinfo, path)) or { rest = "" }
+	local kind, source, options = mount.rest:match " %- (%S+) (%S*) (%S+)"
+	local set, read_only = tables.set(((options or ""):gsub(",", " "))), mounts.read_only(mountinfo, path)
+	return { point = mounts.holding(mountinfo, path) or "/", type = kind or "", source = unescape(source or ""),
+		read_only = read_only, failed = set.emergency_ro or set.shutdown or set.ro and not read_only or false }
 end
 
 return mounts

@@ -12,6 +12,19 @@ local function mountinfo(lines)
 	return "1 0 8:1 / / rw - ext4 /dev/a rw\n" .. table.concat(lines, " rw - ext4 /dev/b rw\n")
 end
 
+describe("mounts.describe", function()
+	for _, case in ipairs {
+		{ "rw", "rw,errors=remount-ro", false, false }, { "ro", "rw", true, false }, { "ro", "ro", true, false },
+		{ "rw", "ro,errors=remount-ro", false, true }, { "rw", "rw,emergency_ro", false, true }, { "ro", "rw,shutdown", true, true },
+	} do
+		it(("reads a mount with %s of a file system with %s"):format(case[1], case[2]), function()
+			local text = ("1 1 0:1 / / rw - tmpfs none rw\n2 1 8:2 / /data %s shared:1 - ext4 /dev/sdb %s\n"):format(case[1], case[2])
+			assert.same({ point = "/data", type = "ext4", source = "/dev/sdb", read_only = case[3], failed = case[4] },
+				mounts.describe(text, "/data/etcd"))
+		end)
+	end
+end)
+
 describe("mounts.holding", function()
 	for name, case in pairs {
 		["no volume on the root file system"] = { { "2 1 8:2 / /var/lib/etcd2" } },
