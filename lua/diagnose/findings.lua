@@ -67,9 +67,9 @@ end
 ---@return Detector
 local function own_detector(run, recommended)
 	return function(s, add)
-		local stopped, doubt = recommended.stopped_peer, datadir.doubt(run.place)
+		local stopped, doubt, doubt_steps = recommended.stopped_peer, datadir.doubt(run.place)
 		if stopped then add("peer-stopped", stopped.detail, stopped.steps) end
-		if doubt and not s.facts.data_dir.advice then add("wal-doubtful", doubt) end
+		if doubt and not s.facts.data_dir.advice then add("wal-doubtful", doubt, doubt_steps) end
 		if is_marker_missing(s.facts) then
 			add("marker-missing", "the cluster has quorum, but the bootstrap marker does not exist",
 				("run `%s` to write it, and exempt it from any rule that expires objects"):format(
