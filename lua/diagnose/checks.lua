@@ -24,6 +24,8 @@ local unit = require "diagnose.unit"
 ---| "environment"  a fault between the nodes, or an extreme measurement beside a symptom
 ---| "latent"  it explains nothing that is wrong now
 ---| "reported"  only the supervisor lists it, perhaps from an earlier pass
+---| "alert"  the condition of an alert holds, perhaps for something that is over
+---| "notice"  it needs no step
 
 ---@class FoundCause  A fault that a test has found.
 ---@field stage CauseStage

@@ -56,8 +56,12 @@ local function count_leading(d)
 	return count
 end
 
+-- A fault of this node explains why its service does not start etcd, and that explains what the network shows.
+local RANKS = { node = 1, exact = 2, service = 3, critical = 4, environment = 5, warning = 6, latent = 7, reported = 8,
+	alert = 9, notice = 10 }
+
 local function is_active(cause)
-	return cause.stage ~= "latent" and cause.stage ~= "reported"
+	return RANKS[cause.stage] < RANKS.latent
 end
 
 local function without_inferences(causes)
@@ -71,10 +75,6 @@ local function is_explained(problem, causes)
 			or tables.contains(cause.replaces, problem.cause)
 	end)
 end
-
--- A fault of this node explains why its service does not start etcd, and that explains what the network shows.
-local RANKS = { node = 1, exact = 2, service = 3, critical = 4, environment = 5, warning = 6, latent = 7, reported = 8,
-	notice = 9 }
 
 -- Returns the problems and the causes that are worth a step, in the order in which to take them.
 local function order(d, causes)
@@ -96,17 +96,18 @@ local function order(d, causes)
 	return list
 end
 
--- For a report in which no problem or cause needs a step: returns a step after all, or else that there is none.
+-- For a report in which only alerts may need a step: returns a step after all, or else that there is none.
 local function conclude(f, d)
 	local failed, status = {}, f.supervisor or {}
 	for _, check in ipairs(d.checks) do
-		if check.result == "failed" and not tables.contains(failed, check.name) then table.insert(failed, check.name) end
+		local is_new = check.name ~= "alert" and not tables.contains(failed, check.name)
+		if check.result == "failed" and is_new then table.insert(failed, check.name) end
 	end
 	if status.running and not f.me.running and d.turn.plan.action ~= "standby" then
 		return "wait: the supervisor is about to start etcd"
 	elseif failed[1] then
 		return ("the test%s %s failed; %s"):format(failed[2] and "s" or "", advice.names(failed), advice.READ_LOG)
-	elseif (status.problems or {})[1] then
+	elseif (status.problems or {})[1] or tables.find(d.checks, "result", "failed") then
 		return nil
 	end
 	return nil, d.after and d.after.action == "start" and "nothing: etcd on this node is healthy"
@@ -122,7 +123,11 @@ local function split(entry)
 end
 
 local function needs_step(entry)
-	return entry.severity ~= "notice" or entry.cause == "not-started"
+	return (entry.severity or entry.stage) ~= "notice" or entry.cause == "not-started"
+end
+
+local function is_present_fault(entry)
+	return needs_step(entry) and entry.stage ~= "alert"
 end
 
 -- Returns the runbook of the first entry that needs a step.
@@ -140,7 +145,7 @@ function steps.of(d)
 	local runbook = d.recommendation.first_runbook or runbook_of(entries)
 	if is_stopped_everywhere(f, d) and not (health.is_single_node(f) and tables.find(d.causes, "stage", "node")) then
 		first = START_ALL
-	elseif not recommended and not tables.any(entries, needs_step) then
+	elseif not recommended and not tables.any(entries, is_present_fault) then
 		first, nothing = conclude(f, d)
 	end
 	if first then table.insert(entries, 1, { detail = first }) end

@@ -413,6 +413,24 @@ describe("diagnose", function()
 		end)
 	end
 
+	for name, policy in pairs { EtcdBackupOld = { backup_every = 24 * HOUR }, EtcdHouseNotKept = { coordinates = false } } do
+		it(("explains %s without asking for a step if the policy intends it"):format(name), function()
+			local node = arrange(name, HOUR)
+			policy.scraped, node.situation.measured = true, { alert = policy }
+			local advice, checks = node:diagnose()
+			assert.same({ "nothing: etcd on this node is healthy", "ok", true }, { advice[1], checks[1].result, checks[1].stands_out })
+			assert.matches("The condition of the alert " .. name .. " holds", advice[2])
+		end)
+	end
+
+	it("names a failed test that has no step of its own before a past cause", function()
+		local node = arrange("EtcdKeepsEnding", 0)
+		node.situation.measured = { port = { client = { outcome = "silent" } } }
+		local advice = node:diagnose()
+		assert.matches("^the test port failed", advice[1])
+		assert.matches("EtcdKeepsEnding", advice[2])
+	end)
+
 	it("has nothing to explain without keep.listen, which serves the metrics", function()
 		assert.is_false(alerts.measure { run = { policy = { keep = { listen = false } } } }.scraped)
 		local node = arrange "EtcdKeepsEnding"

@@ -17,6 +17,12 @@ local tables = require "util.tables"
 ---@field job string?  a problem of this job has the advice
 ---@field causes string[]?  and so has one with any of these causes
 ---@field advice string|string[]
+---@field is_intended (fun(policy: AlertPolicy, status: SupervisorStatus, now: integer): boolean)?  then it is a notice
+
+---@class AlertPolicy
+---@field scraped boolean  the supervisor has metrics, without which no alert fires
+---@field coordinates boolean?  keep.house
+---@field backup_every number?
 
 ---@class AlertFinding
 ---@field summary string
@@ -121,6 +127,7 @@ alerts.RULES = {
 				.. "supervisor then starts its own" } },
 	{ name = "EtcdHouseNotKept", runbook = JOBS .. "#there-is-no-coordinator", find = find_condition, lasts = 10 * MINUTE,
 		ends = "until a supervisor becomes the coordinator", job = "membership", causes = { "alarm" },
+		is_intended = function(policy) return policy.coordinates == false end,
 		advice = "make sure that a healthy voter runs a supervisor with keep.house = true, and reload it after an edit" },
 	{ name = "EtcdNotRegistered", runbook = JOBS .. "#dns-records-and-load-balancers", find = find_condition,
 		lasts = 15 * MINUTE, ends = "until an update by this node succeeds, or its service is restarted",
@@ -131,8 +138,8 @@ alerts.RULES = {
 		advice = "remove that obstacle before the certificate expires; the renewal is retried" },
 	{ name = "EtcdBackupOld", runbook = JOBS .. "#backups", find = find_old_backup, window = 3 * HOUR, lasts = 10 * MINUTE,
 		ends = "until the next backup", job = "backup",
-		advice = { "check the job `backup` on the coordinator, which takes the backups",
-			"If backup.every is three hours or more, shorten it, or adjust the alert" } },
+		is_intended = function(policy, status, now) return now - status.last_backup <= (policy.backup_every or 0) end,
+		advice = "check the job `backup` on the coordinator, which takes the backups" },
 	{ name = "EtcdArchiveBehind", runbook = JOBS .. "#backups", find = find_condition, lasts = 5 * MINUTE,
 		ends = "until the archive has caught up", job = "archive",
 		advice = "check how fast this node can write to the backup store, and the `encrypt` command if there is one" },
@@ -160,28 +167,34 @@ local function has_other_advice(rule, problems)
 	end)
 end
 
-local function explain(rule, finding, view)
+local function explain(rule, finding, intended, view)
 	local holds = ("%s %s"):format(finding.uncertain and "may hold" or "holds", finding.ends)
-	view.fail("alert", rule.name, ("%s. Its condition %s"):format(finding.summary, holds))
+	local report = intended and view.unusual or view.fail
+	report("alert", rule.name, ("%s. Its condition %s"):format(finding.summary, holds))
 	if has_other_advice(rule, view.problems) then return end
 	local detail = ("%s. The condition of the alert %s %s"):format(finding.summary, rule.name, holds)
-	view.blame { stage = "reported", runbook = rule.runbook, advice = rule.advice,
-		detail = table.concat({ detail, finding.reasons }, ". ") }
+	view.blame { stage = intended and "notice" or "alert", runbook = rule.runbook,
+		detail = table.concat({ detail, finding.reasons }, ". "),
+		advice = intended and "The policy asks for that, so adjust the alert if you use it" or rule.advice }
 end
 
 ---@param input CheckInput
----@return {scraped: boolean}  whether the supervisor has metrics, without which no alert fires
+---@return AlertPolicy
 function alerts.measure(input)
-	return { scraped = input.run.policy.keep.listen ~= false }
+	local policy = input.run.policy
+	return { scraped = policy.keep.listen ~= false, coordinates = policy.keep.house,
+		backup_every = policy.backup and policy.backup.every }
 end
 
----@param measured {scraped: boolean}
+---@param policy AlertPolicy
 ---@param view CheckView
-function alerts.judge(measured, view)
-	local status = view.facts.supervisor
-	if not status or not measured.scraped then return end
+function alerts.judge(policy, view)
+	local status, now = view.facts.supervisor, view.facts.now
+	if not status or not policy.scraped then return end
 	for _, rule in ipairs(alerts.RULES) do
-		for _, finding in ipairs(rule.find(rule, status, view.facts.now)) do explain(rule, finding, view) end
+		for _, finding in ipairs(rule.find(rule, status, now)) do
+			explain(rule, finding, rule.is_intended and rule.is_intended(policy, status, now), view)
+		end
 	end
 end
 
