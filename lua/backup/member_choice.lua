@@ -71,7 +71,7 @@ function member_choice.list(via, cluster, previous)
 	local chosen = member_choice.judge(members, voters, { disputed = cluster.disputed or unsettled })
 	if chosen[1] then return chosen end
 	return nil, "the members have different revisions, so their data may be wrong; compare them with "
-		.. "`etcdctl endpoint hashkv --cluster`", "conflict"
+		.. "`etcd-bootstrap status`", "conflict"
 end
 
 return member_choice

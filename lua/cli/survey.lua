@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
 local clusters = require "facts.clusters"
+local etcdctl = require "etcd.etcdctl"
 local exit = require "reconcile.exit"
 local host = require "report.host"
 local observe = require "reconcile.observe.observe"
@@ -42,7 +43,7 @@ local function inspect_host(run, f, unreadable)
 	f.supervisor, unreadable = on_node and supervisor.read(run) or nil, blame_credentials(f, unreadable)
 	if not unreadable then operation_lock.observe(run, f) end
 	if not on_node then
-		f.host = { unreadable = unreadable, unlisted = true }
+		f.host = { unreadable = unreadable, unlisted = true, etcdctl = etcdctl.access(run.policy.etcd) }
 		return
 	end
 	local down = not (f.me.running or f.data_dir.locked or (f.supervisor or {}).running)

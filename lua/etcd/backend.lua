@@ -105,8 +105,8 @@ function backend.clear_nospace(via)
 	if not active then return nil, "cannot list etcd's alarms: " .. message, code end
 	for _, alarm in ipairs(active.alarms or {}) do
 		if alarm.alarm ~= "NOSPACE" then
-			return nil, ("cannot clear alarm NOSPACE while alarm %s is active; find the affected member with `etcdctl "
-				.. "alarm list` and repair that member first"):format(alarm.alarm), "conflict"
+			return nil, ("cannot clear alarm NOSPACE while alarm %s is active; find the affected member with "
+				.. "`etcd-bootstrap status` and repair that member first"):format(alarm.alarm), "conflict"
 		end
 	end
 	local cleared = false

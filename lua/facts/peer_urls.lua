@@ -23,8 +23,8 @@ local function unusable(member)
 		if not net.url(url) then list[#list + 1] = shown(url) end
 	end
 	if not list[1] then return nil end
-	return ("%s advertises the peer URL %s, which is invalid; correct it with etcdctl member update %s "
-		.. "--peer-urls=URL"):format(who(member), table.concat(list, " and "), etcd.hex(member.id))
+	return ("%s advertises the peer URL %s, which is invalid; correct it as in \"Changing addresses, ports or TLS\" "
+		.. "in docs/guides/tls.md"):format(who(member), table.concat(list, " and "))
 end
 
 ---@param members Member[]

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
+local etcdctl = require "etcd.etcdctl"
 local net = require "core.net"
 local step_list = require "util.step_list"
 
@@ -42,18 +43,17 @@ local function is_stale(f, member, instance, probe)
 	return serves_peers(probe) or is_loopback(member.peer_urls[1])
 end
 
-local function update_command(member, probe)
-	local secure = (probe.client_url or ""):find "^https:"
-	return ("run `etcdctl member update %s --peer-urls=%s%s`%s"):format(etcd.hex(member.id), probe.peer_url,
-		probe.client_url and " --endpoints=" .. probe.client_url or "",
-		secure and " with etcdctl's flags for your TLS certificates" or "")
+local function update_command(member, probe, access)
+	if not access then return "update the URL with the command that `etcd-bootstrap status` prints" end
+	return ("run `%s`"):format(etcdctl.command(access, { probe.client_url }, "member", "update", etcd.hex(member.id),
+		"--peer-urls=" .. probe.peer_url))
 end
 
 -- A node with hidden data cannot prove whose data it has, so it updates no URL. Some etcd versions turn a learner into
 -- a voter when it is updated.
-local function manual_update(member, instance, probe)
+local function manual_update(member, instance, update)
 	return ("make sure that no other etcd runs as that member, %sand %s"):format(member.learner
-		and ("promote it with `etcd-bootstrap finish` on %s, "):format(instance.id) or "", update_command(member, probe))
+		and ("promote it with `etcd-bootstrap finish` on %s, "):format(instance.id) or "", update)
 end
 
 -- Before a start, the update needs quorum without this member, which two voters do not have.
@@ -66,26 +66,27 @@ local function visible_data_remedy(f, member, instance)
 end
 
 -- Another node's policy is unknown here, but the manual update works under any.
-local function remedy(f, member, instance, probe)
+local function remedy(f, member, instance, probe, access)
 	local voters, here = #clusters.voters(f.cluster), instance.id == f.me.id
-	local hidden = f.data_dir.state == "hidden"
+	local hidden, update = f.data_dir.state == "hidden", update_command(member, probe, access)
 	if here and f.me.uncovered then return f.me.uncovered end
 	if not serves_peers(probe) and (hidden or voters <= 2 and not member.learner) then
 		return ("stop etcd on %s, and start it through etcd-bootstrap"):format(instance.id)
 	elseif hidden then
-		return "with etcd.data_dir = false, a restart does not update it, so " .. manual_update(member, instance, probe)
+		return "with etcd.data_dir = false, a restart does not update it, so " .. manual_update(member, instance, update)
 	elseif voters == 2 and not member.learner then
-		return update_command(member, probe)
+		return update
 	end
 	local text = visible_data_remedy(f, member, instance)
 	if here or not serves_peers(probe) then return text end
-	return { text, "If that node has etcd.data_dir = false, instead " .. manual_update(member, instance, probe) }
+	return { text, "If that node has etcd.data_dir = false, instead " .. manual_update(member, instance, update) }
 end
 
 ---Returns the stale peer URLs of the cluster with quorum.
 ---@param f Facts
+---@param access EtcdctlAccess?  without it, the advice has no etcdctl command
 ---@return StaleUrl[]
-function stale_urls.of(f)
+function stale_urls.of(f, access)
 	local found = {}
 	for _, instance in ipairs(f.cluster and f.inventory and f.inventory.instances or {}) do
 		local probe = instance.state ~= "dead" and f.probes[instance.id]
@@ -94,7 +95,7 @@ function stale_urls.of(f)
 			local detail = ("member %s on %s has the stale peer URL %s instead of %s"):format(etcd.hex(member.id), instance.id,
 				table.concat(member.peer_urls, ","), probe.peer_url)
 			local stale = { member = member, detail = detail }
-			table.insert(found, step_list.attach_hidden(stale, remedy(f, member, instance, probe)))
+			table.insert(found, step_list.attach_hidden(stale, remedy(f, member, instance, probe, access)))
 		end
 	end
 	return found

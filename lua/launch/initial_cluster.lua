@@ -71,9 +71,8 @@ function initial_cluster.unlistable(members)
 	for _, member in ipairs(members) do
 		local urls = advertised(member)
 		if #urls < #(member.advertised or member.peer_urls) then
-			local id = etcd.hex(member.id)
 			return ("member %s advertises a peer URL with characters that cannot be written to ETCD_INITIAL_CLUSTER; fix the "
-				.. "URL with etcdctl member update %s --peer-urls=URL"):format(id, id)
+				.. 'URL as in "Changing addresses, ports or TLS" in docs/guides/tls.md'):format(etcd.hex(member.id))
 		end
 		for _, url in ipairs(urls) do
 			if taken[url] then

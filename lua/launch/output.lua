@@ -9,6 +9,7 @@ local guard = require "start_guard.guard"
 local job_context = later "launch.job_context"
 local log = require "core.log"
 local metrics_port = later "launch.metrics_port"
+local shell = require "util.shell"
 local tables = require "util.tables"
 local template = require "config.template"
 
@@ -26,7 +27,7 @@ local function remedy(path)
 	local stat = fs.stat(path, { follow = true })
 	local dir = path:match "^(.+)/[^/]*$"
 	if path:find "%.service$" and stat and stat.type == "other" then
-		return ("; if the unit is masked, run `systemctl unmask %s`"):format(path:match "[^/]*$")
+		return ("; if the unit is masked, run `systemctl unmask %s`"):format(shell.word(path:match "[^/]*$"))
 	elseif is_device(path) or stat and stat.type ~= "file" and stat.type ~= "directory" then
 		return "; set the output path to a regular file, or to \"-\" for standard output"
 	end

@@ -1,23 +1,19 @@
 -- alarms.lua - the alarms that etcd raises and keeps until somebody clears them: what each of them
 -- says, and etcd's own procedure.  Pure.
 -- SPDX-License-Identifier: MIT
+local etcdctl = require "etcd.etcdctl"
 local facts = require "facts.clusters"
+local members = require "report.members"
 local plans = require "sdk.plan"
 local step_list = require "util.step_list"
 local tables = require "util.tables"
 
 local alarms = {}
 
----The advice for a database that is full, or nearly so.
-alarms.FREE_SPACE = "compact the history, which discards the keys' old versions (`etcdctl compact REVISION`, with the "
-	.. "revision that `etcdctl get / -w fields` shows), or raise --quota-backend-bytes; then run etcd-bootstrap defrag"
-
 local MEANS = {
 	CORRUPT = "the member's data differs from the other members', so etcd rejects writes",
 	NOSPACE = "the member's database exceeded the space quota, so etcd accepts only reads and deletes",
 }
-local CLEAR = "clear the alarm with `etcdctl alarm disarm`"
-local COMPARE = "compare the members with `etcdctl endpoint hashkv --cluster`"
 
 -- The member that an alarm is about -> words
 local function about(cluster, alarm)
@@ -58,17 +54,49 @@ function alarms.told(clusters)
 	return list
 end
 
+-- Returns the client URLs of the voters that respond, in an order that does not change between passes.
+local function voter_urls(f, cluster)
+	local urls = {}
+	for _, status in ipairs(members.of(f, cluster)) do
+		local url = not status.member.learner and facts.is_etcd(status.probe) and status.probe.client_url
+		if url then urls[url] = true end
+	end
+	return tables.sorted(urls)
+end
+
+-- Returns one client URL that has quorum, if possible this node's.
+local function endpoint(f, cluster)
+	local voters, own = voter_urls(f, cluster), (f.me.client_urls or {})[1]
+	local working = tables.filter(voters, function(url) return tables.contains(cluster.endpoints, url) end)
+	return { tables.contains(working, own) and own or working[1] or voters[1] or own }
+end
+
+---Returns the advice for a database that is full, or nearly so.
+---@param access EtcdctlAccess
+---@param urls string[]
+---@return string
+function alarms.free_space(access, urls)
+	return ("compact the history, which discards the keys' old versions, with `%s`, or raise --quota-backend-bytes; then "
+		.. "run etcd-bootstrap defrag"):format(etcdctl.compaction(access, urls))
+end
+
 ---Returns etcd's procedure for an alarm. With fewer than three voters, no majority shows which data is right.
+---@param f Facts
 ---@param cluster Cluster
 ---@param alarm Alarm
+---@param access EtcdctlAccess
 ---@return Advice
-function alarms.remedy(cluster, alarm)
-	if alarm.alarm == "NOSPACE" then return alarms.FREE_SPACE .. ", which also clears the alarm" end
-	if alarm.alarm ~= "CORRUPT" then return "find the cause in etcd's log and fix it, then " .. CLEAR end
+function alarms.remedy(f, cluster, alarm, access)
+	local urls = endpoint(f, cluster)
+	if alarm.alarm == "NOSPACE" then return alarms.free_space(access, urls) .. ", which also clears the alarm" end
+	local clear = ("clear the alarm with `%s`"):format(etcdctl.command(access, urls, "alarm", "disarm"))
+	if alarm.alarm ~= "CORRUPT" then return "find the cause in etcd's log and fix it, then " .. clear end
+	local compare = ("compare the members with `%s`")
+		:format(etcdctl.command(access, voter_urls(f, cluster), "endpoint", "hashkv"))
 	local repair = #facts.voters(cluster) < 3
-		and { COMPARE, "If the hashes differ, restore a snapshot from before the corruption" }
-		or COMPARE .. ". On a node whose hash differs, run `etcd-bootstrap repair`"
-	return step_list.of(repair, "If it remains once the hashes match, " .. CLEAR)
+		and { compare, "If the hashes differ, restore a snapshot from before the corruption" }
+		or compare .. ". On a node whose hash differs, run `etcd-bootstrap repair`"
+	return step_list.of(repair, "If it remains once the hashes match, " .. clear)
 end
 
 return alarms

@@ -6,7 +6,7 @@ local plan = require "sdk.plan"
 local divergence = {}
 
 local WAY_OUT = "save a snapshot of each member, and check which has your recent writes. Equal hashes do not show "
-	.. "that, since a new member copies the leader. Make a right member the leader (`etcdctl move-leader`), and rejoin "
+	.. "that, since a new member copies the leader. Make a right member the leader, and rejoin "
 	.. 'those that differ from it, one at a time; see "No majority agrees" in docs/runbooks/damaged-data.md'
 
 local function hint(ahead, disputed)

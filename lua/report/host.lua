@@ -6,6 +6,7 @@ local net = require "core.net"
 local task = require "core.task"
 local advice = require "report.advice"
 local datadir = require "etcd.storage.datadir"
+local etcdctl = require "etcd.etcdctl"
 local identity = require "facts.identity"
 local live_damage = require "report.live_damage"
 local lost_access = require "report.lost_access"
@@ -20,6 +21,7 @@ local tls_files = require "report.tls_files"
 
 ---@class Host
 ---@field pause string?  the path of the pause file
+---@field etcdctl EtcdctlAccess?  for the commands in the advice
 ---@field foreign string?  the address to listen on, if this node does not have it
 ---@field denied Denial[]?
 ---@field full string?  the data or WAL directory, if its disk is full
@@ -30,7 +32,7 @@ local tls_files = require "report.tls_files"
 ---@field unit FailedUnit?
 ---@field hand_over string?  how to give the directories to the user etcd, if they are root's and etcd has not used them
 ---@field unreadable string?  the credentials that this command cannot read, if that hides the cluster from it
----@field unlisted boolean?  it is none of the instances, so only `unreadable` is known
+---@field unlisted boolean?  it is none of the instances, so only `unreadable` and `etcdctl` are known
 ---@field errors string[]?  what the inspections have raised
 
 ---@class Inspector  The process that inspects the host: the service, or a command beside it.
@@ -54,6 +56,10 @@ local MIN_INODES = 8 -- not 1, because an etcd that exits for lack of inodes rel
 
 local function locate_pause_file(found, by)
 	found.pause = by.policy.state_dir .. "/pause"
+end
+
+local function locate_credentials(found, by)
+	found.etcdctl = etcdctl.access(by.policy.etcd)
 end
 
 local function inspect_disks(found, by)
@@ -116,7 +122,8 @@ end
 ---Each sets some fields of the host. For the service, it must not wait.
 ---@type fun(found: Host, by: Inspector)[]
 local INSPECTIONS = {
-	locate_pause_file, inspect_disks, inspect_data, inspect_address, inspect_tls, inspect_permissions, inspect_lost_access,
+	locate_pause_file, locate_credentials, inspect_disks, inspect_data, inspect_address, inspect_tls, inspect_permissions,
+	inspect_lost_access,
 }
 
 ---(waits, for a command) Inspects this node. An inspection that raises an error does not stop the others.

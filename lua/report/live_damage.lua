@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local clusters = require "facts.clusters"
+local etcdctl = require "etcd.etcdctl"
 local missing_files = require "etcd.storage.missing_files"
 local tables = require "util.tables"
 
@@ -33,9 +34,10 @@ function live_damage.find(place, f)
 	return why and { why = why, database_only = database_only }
 end
 
-local function remedy(damage, f)
+local function remedy(damage, f, access)
 	if damage.database_only then
-		return ("Run `etcdctl --endpoints %s defrag`, which writes the database again"):format(f.me.client_urls[1])
+		return ("Run `%s`, which writes the database again")
+			:format(etcdctl.command(access, { f.me.client_urls[1] }, "defrag"))
 	elseif f.data_dir.misconfigured or #clusters.voters(clusters.own(f) or { members = {} }) < 3 then
 		return 'Follow "A running member could not restart" in docs/runbooks/damaged-data.md'
 	elseif f.cluster and tables.find(f.cluster.alarms, "alarm", "CORRUPT") then
@@ -50,7 +52,7 @@ function live_damage.detect(s, add)
 	if not damage or not f or s.stale then return end
 	if f.supervised and (s.supervisor or {}).state == "boot" then return end -- the facts are those of the last etcd
 	add("cannot-restart", "etcd is running, but could not start again: " .. damage.why,
-		"do not restart etcd. " .. remedy(damage, f))
+		"do not restart etcd. " .. remedy(damage, f, s.etcdctl))
 end
 
 return live_damage

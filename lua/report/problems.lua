@@ -40,6 +40,7 @@ local tables = require "util.tables"
 
 ---@class Evidence : Situation  A situation as the detectors get it.
 ---@field host Host
+---@field etcdctl EtcdctlAccess  empty if an older release has recorded the host
 ---@field probed Facts?  the facts, if they come from a full and current probe of the cluster
 ---@field jobs JobReport[]  of a running supervisor
 ---@field found Problem[]  what the earlier detectors have added
@@ -65,6 +66,7 @@ local function evidence_of(situation)
 	local s, f, status = tables.copy(situation), situation.facts, situation.supervisor
 	---@cast s Evidence
 	s.host, s.jobs, s.found = s.host or {}, status and status.running and status.jobs or {}, {}
+	s.etcdctl = s.host.etcdctl or {}
 	s.probed = f and not (f.quick or s.stale or s.host.unreadable) and f or nil
 	return s
 end

@@ -7,7 +7,9 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local etcd_version = require "etcd.version"
+local etcdctl = require "etcd.etcdctl"
 local initial_cluster = require "launch.initial_cluster"
+local shell = require "util.shell"
 local tables = require "util.tables"
 
 local restore = {}
@@ -15,28 +17,12 @@ local restore = {}
 -- How much further the revisions of the new cluster are: more than were written since the snapshot.
 local BUMP = 1000000000
 
-local function word(text)
-	if text:find "^[%w_@%%+=:,./-]+$" then return text end
-	return "'" .. text:gsub("'", "'\\''") .. "'"
-end
+local word = shell.word
 
 local function words(...)
 	local list = {}
 	for i, text in ipairs { ... } do list[i] = word(text) end
 	return table.concat(list, " ")
-end
-
--- How etcdctl is let in where etcd wants certificates.
-local function access(set)
-	local tls, flags = set.tls, {}
-	local function add(flag, value)
-		if value then table.insert(flags, flag .. "=" .. word(value)) end
-	end
-	add("--cacert", tls.ca)
-	add("--cert", tls.probe_cert or tls.cert)
-	add("--key", tls.probe_key or tls.key)
-	if set.scheme == "https" and (tls.auto or not tls.verify) then table.insert(flags, "--insecure-skip-tls-verify") end
-	return flags[1] and " " .. table.concat(flags, " ") or ""
 end
 
 -- What is in its place already goes aside, under a name of its own each time: a cluster may be lost again.
@@ -204,9 +190,8 @@ function restore.commands(o)
 	local made = { token = ("%s-after-%s"):format(o.token, hex), file = file, snapshot = {}, machines = {} }
 	made.cluster_id = etcd.identify(o.founders, made.token)
 	if o.best then
-		table.insert(made.snapshot, ("%setcdctl --endpoints=%s%s snapshot save %s"):format(
-			etcd_version.at_least(o.version, "3.4") == false and "ETCDCTL_API=3 " or "",
-			word(o.best.client_url), access(set), word(file)))
+		table.insert(made.snapshot, (etcd_version.at_least(o.version, "3.4") == false and "ETCDCTL_API=3 " or "")
+			.. etcdctl.command(etcdctl.access(set), { o.best.client_url }, "snapshot", "save", file))
 	elseif o.account then
 		table.insert(made.snapshot, copy_as_account(o.account, file))
 	else

@@ -55,7 +55,7 @@ describe("diagnose", function()
 		f.founding = { list = build.founders "cd" }
 		local d = examined { { name = "a", revision = 7, client_url = build.client "a" } }
 		assert.same({ "c", "d" }, { d.restore.machines[1].name, d.restore.machines[2].name })
-		assert.matches("etcdctl --endpoints=" .. build.client "a" .. " snapshot save /d.ff.snapshot", d.restore.snapshot[1], 1, true)
+		assert.matches("ETCDCTL_ENDPOINTS=" .. build.client "a" .. " etcdctl snapshot save /d.ff.snapshot", d.restore.snapshot[1], 1, true)
 		assert.equal("etcd-bootstrap recover /p.lua", d.recover)
 		assert.equal("t-after-ff", d.restore.token)
 		assert.matches("--wal-dir=/wal.restoring-ff", d.restore.machines[1].commands[3], 1, true)

@@ -33,7 +33,7 @@ describe("etcd.backend", function()
 			'{"alarms":[{"memberID":"1","alarm":"NOSPACE"},{"memberID":"2","alarm":"CORRUPT"}]}' }
 		local cleared, why, code = backend.clear_nospace(VIA)
 		assert.same({ nil, "conflict" }, { cleared, code })
-		assert.matches("NOSPACE while alarm CORRUPT is active.*etcdctl alarm list", why)
+		assert.matches("NOSPACE while alarm CORRUPT is active.*etcd%-bootstrap status", why)
 		assert.equal(1, #etcd.calls)
 	end)
 end)

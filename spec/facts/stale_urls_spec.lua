@@ -27,7 +27,7 @@ end
 describe("a stale peer URL", function()
 	for voters, advice in pairs { a = "etcd-bootstrap finish", ab = "etcdctl member update 65 --peer-urls=" .. build.url "a", abc = "restart etcd" } do
 		it(("among %d voters is reported with a remedy, and stops a join only if no URL works"):format(#voters), function()
-			for _, me in ipairs { "a", "d" } do assert.matches(advice, stale_urls.of(facts(me, voters, OLD))[1].advice, 1, true) end
+			for _, me in ipairs { "a", "d" } do assert.matches(advice, stale_urls.of(facts(me, voters, OLD), {})[1].advice, 1, true) end
 			assert.equal(#voters == 1 and "wait" or "add", steady.decide(facts("d", voters, OLD)).action)
 		end)
 	end
@@ -36,16 +36,20 @@ describe("a stale peer URL", function()
 		local function hide(f) f.data_dir = { state = "hidden" } end
 		for _, voters in ipairs { "a", "ab", "abc" } do
 			for _, me in ipairs { "a", "d" } do
-				local advice = stale_urls.of(facts(me, voters, OLD, hide))[1].advice
-				assert.equal(("etcdctl member update 65 --peer-urls=%s --endpoints=http://%s:2379")
-					:format(build.url "a", build.address "a"), advice:match "`(.-)`")
+				local advice = stale_urls.of(facts(me, voters, OLD, hide), {})[1].advice
+				assert.equal(("ETCDCTL_ENDPOINTS=http://%s:2379 etcdctl member update 65 --peer-urls=%s")
+					:format(build.address "a", build.url "a"), advice:match "`(.-)`")
 			end
 		end
 	end)
 
 	it("has advice for a node whose data may be hidden, on a node whose data is not", function()
-		assert.matches("data_dir = false, instead .*`etcdctl member update", stale_urls.of(facts("b", "abc", OLD))[1].advice)
-		assert.not_matches("etcdctl", stale_urls.of(facts("a", "abc", OLD))[1].advice)
+		assert.matches("data_dir = false, instead .*etcdctl member update", stale_urls.of(facts("b", "abc", OLD), {})[1].advice)
+		assert.not_matches("etcdctl", stale_urls.of(facts("a", "abc", OLD), {})[1].advice)
+	end)
+
+	it("refers a script, which has no credentials for etcdctl, to the command `status`", function()
+		assert.matches("`etcd%-bootstrap status` prints$", stale_urls.of(facts("d", "ab", OLD))[1].advice)
 	end)
 
 	it("is reported for a packaged etcd whose peer port is closed", function()

@@ -9,7 +9,7 @@ describe("the inspection of the host", function()
 
 	before_each(function()
 		policy = { state_dir = "/v/state",
-			etcd = { data_dir = "/v/data", extra = {}, scheme = "http", peer_scheme = "http", client_port = 2379, peer_port = 2380 } }
+			etcd = { data_dir = "/v/data", extra = {}, tls = {}, scheme = "http", peer_scheme = "http", client_port = 2379, peer_port = 2380 } }
 		available, f = function() return 1e9 end, build.facts("a", "abc")
 		inodes = math.maxinteger
 		f.me.address, f.me.peer_urls = "240.0.0.1", { "http://240.0.0.1:2380" }

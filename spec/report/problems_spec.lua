@@ -70,8 +70,9 @@ local cases = {
 	{ "no quorum of one", facts { probes = { STOPPED } }, { plan = WAIT, lost = { id = "255", members = { member "3" } } },
 		"needs its only voter for quorum; unreachable: m3 (3). Start etcd on that node" },
 	{ "a corrupt member", raised { alarm = "CORRUPT", member_id = "7" }, { plan = WAIT },
-		"alarm CORRUPT on m7 (7): the member's data differs from the other members', so etcd rejects writes; compare the members with `etcdctl endpoint "
-			.. "hashkv --cluster`. On a node whose hash differs, run `etcd-bootstrap repair`" },
+		"alarm CORRUPT on m7 (7): the member's data differs from the other members', so etcd rejects writes; compare the members with `" },
+	{ "a corrupt member, and its repair", raised { alarm = "CORRUPT", member_id = "7" }, { plan = WAIT },
+		" etcdctl endpoint hashkv`. On a node whose hash differs, run `etcd-bootstrap repair`" },
 	{ "a corrupt member, and too few others", raised({ alarm = "CORRUPT", member_id = "7" }, 2), { plan = WAIT },
 		"restore a snapshot from before the corruption" },
 	{ "an alarm of a member that is gone", raised { alarm = "CORRUPT", member_id = "9" }, { plan = WAIT },

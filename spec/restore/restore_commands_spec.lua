@@ -14,7 +14,7 @@ local FOUNDERS = {
 local function commands(o)
 	local set = { data_dir = "/var/lib/etcd", extra = {}, scheme = "http", tls = { verify = true } }
 	for key, value in pairs(o.etcd or {}) do set[key] = value end
-	return restore.commands { lost = "255", best = not o.nobody and { client_url = "http://10.0.0.1:2379" } or nil,
+	return restore.commands { lost = "255", best = not o.nobody and { client_url = set.scheme .. "://10.0.0.1:2379" } or nil,
 		account = o.account, founders = FOUNDERS, etcd = set, token = "t", version = o.version or "3.4.23" }
 end
 
@@ -23,7 +23,7 @@ describe("restore", function()
 		local r = commands {}
 		assert.equal("t-after-ff", r.token)
 		assert.equal((etcd.identify(FOUNDERS, "t-after-ff")), r.cluster_id)
-		assert.same({ "etcdctl --endpoints=http://10.0.0.1:2379 snapshot save /var/lib/etcd.ff.snapshot" }, r.snapshot)
+		assert.same({ "ETCDCTL_ENDPOINTS=http://10.0.0.1:2379 etcdctl snapshot save /var/lib/etcd.ff.snapshot" }, r.snapshot)
 		assert.same({ "a", "b" }, { r.machines[1].name, r.machines[2].name })
 		assert.same({
 			"mkdir -p -m 700 /var/lib/etcd",
@@ -40,13 +40,13 @@ describe("restore", function()
 	end)
 
 	local tools = {
-		{ "3.3.27", "ETCDCTL_API=3 etcdctl " }, { "3.4.23", "etcdctl " }, { "3.5.9", "etcdctl " },
-		{ "3.6.0", "etcdctl " }, { "3.7.3", "etcdctl " }, { "3.10.1", "etcdctl " }, { "4.0.0", "etcdctl " },
+		{ "3.3.27", "ETCDCTL_API=3 " }, { "3.4.23", "" }, { "3.5.9", "" }, { "3.6.0", "" }, { "3.7.3", "" }, { "3.10.1", "" },
+		{ "4.0.0", "" },
 	}
 	for _, case in ipairs(tools) do
 		it("restores by a tool that takes the lost members out of the data, for etcd " .. case[1], function()
 			local r = commands { version = case[1] }
-			assert.equal(case[2] .. "--endpoints", r.snapshot[1]:sub(1, #case[2] + 11))
+			assert.equal(case[2], r.snapshot[1]:match "^(.*)ETCDCTL_ENDPOINTS=%S+ etcdctl snapshot save ")
 			assert.equal("etcdutl snapshot restore ", r.machines[1].commands[3]:sub(1, 25))
 		end)
 	end
@@ -69,9 +69,9 @@ describe("restore", function()
 		local set = { scheme = "https", tls = { ca = "/ca", cert = "/c", key = "/k", probe_cert = "/p",
 			probe_key = "/q", verify = false } }
 		assert.truthy(commands({ etcd = set }).snapshot[1]:find(
-			" --cacert=/ca --cert=/p --key=/q --insecure-skip-tls-verify snapshot save ", 1, true))
+			" ETCDCTL_CACERT=/ca ETCDCTL_CERT=/p ETCDCTL_KEY=/q ETCDCTL_INSECURE_SKIP_TLS_VERIFY=true etcdctl snapshot save ", 1, true))
 		set = { scheme = "https", tls = { ca = "/ca", verify = true } }
-		assert.truthy(commands({ etcd = set }).snapshot[1]:find(" --cacert=/ca snapshot save ", 1, true))
+		assert.truthy(commands({ etcd = set }).snapshot[1]:find(" ETCDCTL_CACERT=/ca etcdctl snapshot save ", 1, true))
 	end)
 
 	it("goes as well for a machine that was restored before", function()

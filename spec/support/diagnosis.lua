@@ -13,6 +13,7 @@
 local bolt = require "spec.support.bolt"
 local checks = require "diagnose.checks"
 local default_policy = require "config.default_policy"
+local etcdctl = require "etcd.etcdctl"
 local etcdutl = require "restore.etcdutl"
 local fresh = require "spec.support.fresh"
 local fs = require "core.fs"
@@ -154,6 +155,7 @@ function diagnosis.run(situation)
 	local keys = overlay({ discover = next, state_dir = root:path "var/lib/etcd-bootstrap" }, situation.policy)
 	keys.etcd = overlay({ data_dir = root:path "var/lib/etcd" }, keys.etcd)
 	local policy = assert(policies.of("/etc/etcd-bootstrap/policy.lua", keys))
+	f.host.etcdctl = etcdctl.access(policy.etcd)
 	local run <close> = runs.observing(policy, assert(states.open(policy.state_dir, { readonly = true })), {})
 	function run.clock() return f.clock end
 	local command = fresh("cli.commands.diagnose", { ["cli.survey"] = function() return run, f, {}, 0 end })

@@ -17,8 +17,8 @@ static bool is_voter(lua_State *L, struct target *t)
 		return false;
 	if (!etcd_push_member(L, t, CLIENT_LISTS, t->status.member_id)) {
 		etcd_give_up(&t->client, "conflict",
-		    "this etcd is missing from its own member list; check with `etcdctl member "
-		    "list` whether it was removed from the cluster");
+		    "this etcd is missing from its own member list; check with `etcd-bootstrap "
+		    "status` on another node whether it was removed from the cluster");
 		return false;
 	}
 	if (v2) {
@@ -27,7 +27,8 @@ static bool is_voter(lua_State *L, struct target *t)
 			etcd_give_up(&t->client, "conflict",
 			    "etcd responds, but its role (voter or learner) is unknown; %s",
 			    t->peer_listed
-				? "check with `etcdctl member list` whether it is still a member"
+				? "check with `etcd-bootstrap status` on another node whether it "
+				  "is still a member"
 				: "check that its peer port is reachable");
 			return false;
 		}

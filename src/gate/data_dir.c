@@ -415,7 +415,7 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 		return rule_cannot(why,
 		    "cannot update the peer URL of member %" PRIx64
 		    ": this node does not hold its data; run etcd-bootstrap on the member's own "
-		    "node, or use `etcdctl member update`",
+		    "node, or update it by hand as in docs/guides/tls.md",
 		    p->member);
 	if (m->learner)
 		return rule_no(why,
@@ -428,7 +428,7 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 		return rule_no(why,
 		    "member %" PRIx64
 		    " may not need a new peer URL, because %s may still be this node's address; to "
-		    "change it anyway, use `etcdctl member update`",
+		    "change it anyway, update it by hand as in docs/guides/tls.md",
 		    p->member, m->urls.at[0]);
 	if (v->me.uncovered)
 		return rule_cannot(why, "cannot change the peer URL: %s", v->me.uncovered);

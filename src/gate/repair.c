@@ -262,10 +262,10 @@ bool rule_agreement(const struct view *v, const struct plan *p, struct why *why)
 		    !(v->repair.preliminary && own && leader == own->id))
 			return rule_no(why,
 			    "a new member gets its data from the leader, and the leader %" PRIx64
-			    " is not part of the agreeing majority; repair it first, or run "
-			    "`etcdctl move-leader`",
+			    " is not part of the agreeing majority; repair it first, or move "
+			    "the leadership as in docs/runbooks/damaged-data.md",
 			    leader);
 	}
 	return agreed || rule_no(why, "no majority of the voters has confirmed the same data; "
-				      "compare them with `etcdctl endpoint hashkv --cluster`");
+				      "compare them as in docs/runbooks/damaged-data.md");
 }

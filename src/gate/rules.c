@@ -88,7 +88,7 @@ bool rule_version(const struct view *v, const struct plan *p, struct why *why)
 		return rule_no(why,
 		    "a downgrade of cluster %" PRIx64
 		    " is in progress, and etcd accepts no new member meanwhile%s; finish the "
-		    "downgrade, or run `etcdctl downgrade cancel`",
+		    "downgrade, or cancel it as in docs/runbooks/upgrade.md",
 		    v->u, p->action == REMOVE ? ", not even a replacement for this one" : "");
 	if (p->action == ADD && p->learner && compare(&theirs, &learners) < 0)
 		return rule_no(why,

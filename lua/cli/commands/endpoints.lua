@@ -4,12 +4,12 @@ local certificates = require "etcd.certificates"
 local clusters = require "facts.clusters"
 local crypto = require "core.crypto"
 local discovery = require "reconcile.observe.discovery"
+local etcdctl = require "etcd.etcdctl"
 local exit = require "reconcile.exit"
 local fs = require "core.fs"
 local log = require "core.log"
 local net = require "core.net"
 local observe = require "reconcile.observe.observe"
-local paths = require "util.paths"
 local registered_names = require "script.registered_names"
 local runs = require "reconcile.runs"
 local tables = require "util.tables"
@@ -37,17 +37,9 @@ end
 
 function formats.env(urls, etcd)
 	local lines = {}
-	local function put(name, value)
-		if not value then return end
-		table.insert(lines, ("ETCDCTL_%s=%s\n"):format(name, template.plain(name, value) or template.quote.sh(value)))
-	end
-	put("ENDPOINTS", table.concat(urls, ","))
-	if etcd.scheme == "https" then
-		local tls = certificates.for_clients(etcd.tls)
-		put("CACERT", tls.ca and paths.absolute(tls.ca))
-		put("CERT", tls.cert and paths.absolute(tls.cert))
-		put("KEY", tls.key and paths.absolute(tls.key))
-		put("INSECURE_SKIP_TLS_VERIFY", not tls.verify and "true")
+	for i, variable in ipairs(etcdctl.variables(etcdctl.access(etcd), urls)) do
+		local name, value = table.unpack(variable)
+		lines[i] = ("%s=%s\n"):format(name, template.plain(name, value) or template.quote.sh(value))
 	end
 	return table.concat(lines)
 end

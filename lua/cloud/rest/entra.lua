@@ -7,6 +7,7 @@ local getenv = require "util.getenv"
 local jwt = require "cloud.rest.jwt"
 local log = require "core.log"
 local pem_bundle = require "util.pem_bundle"
+local shell = require "util.shell"
 local task = require "core.task"
 local textfile = require "util.textfile"
 local token = require "cloud.rest.token"
@@ -53,8 +54,8 @@ local function by_certificate(path, client, endpoint)
 		exp = now + ASSERTION_LIFETIME,
 	})
 	if not assertion then
-		return nil, ("%s must contain a PEM certificate and its unencrypted RSA key; convert a PKCS#12 file with "
-			.. "`openssl pkcs12 -nodes`"):format(path)
+		return nil, ("%s must contain a PEM certificate and its unencrypted RSA key; if it is a PKCS#12 file, "
+			.. "`openssl pkcs12 -nodes -in %s` prints both"):format(path, shell.path(path))
 	end
 	return ASSERTION .. assertion
 end

@@ -89,7 +89,7 @@ local function check_cluster(f)
 		local probe, who = facts.probe(f, member), plan.who(member)
 		if member.learner then return wait("%s is still a learner; defragmentation starts after its promotion", who) end
 		if not probe or not probe.db_size then
-			return wait("member %s did not report its database size; check it with etcdctl endpoint status", who)
+			return wait("member %s did not report its database size; check it with `etcd-bootstrap status`", who)
 		end
 		if has_alarm(f, "NOSPACE") and not probe.quota then
 			return wait("member %s did not report its quota, which is needed to clear NOSPACE; check that this node can "
@@ -107,7 +107,7 @@ local function defragment(f, member, state)
 	if predates(db.version, FIXED) then
 		if not db.version then
 			return refuse("%s did not report its etcd version, and in old versions defragmentation can corrupt data; check the "
-				.. "member with `etcdctl endpoint status`", who)
+				.. "member with `etcd-bootstrap status`", who)
 		end
 		return refuse("%s runs etcd %s, in which defragmentation can corrupt data; upgrade to the latest patch release",
 			who, db.version)
@@ -128,9 +128,9 @@ end
 
 local function cannot_help(f, member)
 	local db = assert(facts.probe(f, member))
-	return refuse("cannot clear NOSPACE: after defragmentation %s still takes %s of its %s quota; delete keys and compact "
-		.. "the history (etcdctl compact REVISION), or raise --quota-backend-bytes", plan.who(member), mb(db.db_size),
-		mb(db.quota))
+	return refuse("cannot clear NOSPACE: after defragmentation %s still takes %s of its %s quota; delete keys and run "
+		.. "etcdctl compact as in docs/runbooks/nospace.md, or raise --quota-backend-bytes", plan.who(member),
+		mb(db.db_size), mb(db.quota))
 end
 
 local function disarm()

@@ -30,14 +30,15 @@ function data.detect(s, add)
 	for _, cluster in ipairs(f.clusters) do
 		for _, alarm in ipairs(alarms.kinds(cluster)) do
 			local serves = cluster.quorum or health.of(f).quorum
-			local remedy = alarm.alarm == "CORRUPT" and cluster.disputed and DISPUTED_ALARM or alarms.remedy(cluster, alarm)
+			local remedy = alarm.alarm == "CORRUPT" and cluster.disputed and DISPUTED_ALARM
+				or alarms.remedy(f, cluster, alarm, s.etcdctl)
 			add("alarm", alarms.line(cluster, alarm),
 				serves and remedy or "the alarm can be cleared only after the cluster has regained quorum").leads =
 				alarm.alarm == "CORRUPT"
 		end
 	end
 	for _, line in ipairs(divergence.lines(f)) do add("data-diverged", line) end
-	for _, stale in ipairs(stale_urls.of(f)) do add("peer-url-stale", stale.detail, step_list.from(stale)) end
+	for _, stale in ipairs(stale_urls.of(f, s.etcdctl)) do add("peer-url-stale", stale.detail, step_list.from(stale)) end
 end
 
 return data

@@ -47,7 +47,7 @@ function defrag:step(f)
 end
 
 function defrag:report()
-	local disarm = self.disarm:report "clear the alarm with `etcdctl alarm disarm`"
+	local disarm = self.disarm:report "fix that error, then run `etcd-bootstrap defrag`, which clears the alarm"
 	return disarm.advice and disarm or self.tracker:report "check etcd's log, then run `etcd-bootstrap defrag`"
 end
 

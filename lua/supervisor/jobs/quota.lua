@@ -3,6 +3,7 @@
 local alarms = require "report.alarms"
 local backend = require "etcd.backend"
 local clusters = require "facts.clusters"
+local etcdctl = require "etcd.etcdctl"
 local gateway = require "etcd.gateway"
 local job = require "supervisor.job"
 local size = require "report.members".size
@@ -45,7 +46,7 @@ function quota:report(f)
 	if ratio >= NEARLY_FULL and not (f.cluster and clusters.out_of_space(f.cluster)) then -- the alarm says it all
 		report.condition = "waiting"
 		report.detail = ("the database takes %s, and etcd rejects writes at 100 %%"):format(usage)
-		report.advice = alarms.FREE_SPACE
+		report.advice = alarms.free_space(etcdctl.access(self.services.run.policy.etcd), { own_probe(f).client_url })
 	end
 	return report
 end

@@ -80,7 +80,7 @@ local function of_members(f, new, snapshot)
 		local probe = said[member.id]
 		if member.learner then return ("member %s is still a learner and must be promoted first"):format(member.name) end
 		if probe.downgrading then
-			return "a cluster downgrade is in progress; let it finish, or abort it with etcdctl downgrade cancel"
+			return "a cluster downgrade is in progress; let it finish, or abort it as in docs/runbooks/upgrade.md"
 		end
 		local version = minor(probe.version)
 		if not probe.version then return ("member %s has not reported its etcd version"):format(member.name) end

@@ -77,7 +77,7 @@ describe("keep.defrag", function()
 			local stuck = world.wait(function()
 				maintained.fill(w) -- again, if defragmentation alone made room
 				for _, name in ipairs(maintained.NAMES) do
-					if assert(kept.get(w, name, "/")).body:find "cannot clear NOSPACE.-etcdctl compact REVISION" then return name end
+					if assert(kept.get(w, name, "/")).body:find "cannot clear NOSPACE.-etcdctl compact as in" then return name end
 				end
 			end, 60, "a status page asks for a compaction", 0.5)
 			await_passes(w, stuck, 4)
@@ -157,7 +157,7 @@ describe("the defrag command", function()
 		refuses(4, "this node is paused")
 		assert.equal(0, w:beside("a", "resume"):exit())
 		world.wait(function() return not w:put("a", "k", ("x"):rep(20000)) and not w:health "a" end, 30, "NOSPACE", 0.005)
-		refuses(4, "etcdctl compact REVISION")
+		refuses(4, "etcdctl compact as in docs/runbooks/nospace.md")
 		maintained.compact(w)
 		local function alarm(request) return assert(cluster.call(w:client "a", "/v3/maintenance/alarm", request)).alarms end
 		alarm { action = "ACTIVATE", alarm = "CORRUPT", memberID = w:members("a").by.a.id }

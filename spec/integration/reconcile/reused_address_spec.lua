@@ -118,7 +118,7 @@ describe("with etcd.data_dir = false", function()
 				local text = world.await_match("stale peer URL", function()
 					return select(2, output_of(w:beside(name, "diagnose")))
 				end)
-				advised = assert(text:match "what to do:[^`]*`(etcdctl [^`]*)`", text)
+				advised = assert(text:match "what to do:[^`]*`(ETCDCTL_[^`]*)`", text)
 			end
 			world.wait(function() return pcall(world.succeed, "sh", "-c", advised) end, 10, advised)
 			w:await_members("a", function(list) return list.by.a.peer == w:peer "a" end, 10, "the new peer URL")
@@ -143,7 +143,7 @@ describe("with etcd.data_dir = false", function()
 		w:list { "a", "b" }
 		w:boot "b"
 		local text = world.await_match("stale peer URL", function() return select(2, output_of(w:beside("b", "diagnose"))) end)
-		local advised = assert(text:match "`etcd%-bootstrap finish` on b, and run `(etcdctl [^`]*)`", text)
+		local advised = assert(text:match "`etcd%-bootstrap finish` on b, and run `(ETCDCTL_[^`]*)`", text)
 		assert.equal(0, w:beside("b", "finish"):exit())
 		world.wait(function() return pcall(world.succeed, "sh", "-c", advised) end, 10, advised)
 		w:await_members("a", function(list) return list.by.b.peer == w:peer "b" end, 10, "the new peer URL")
