@@ -182,6 +182,14 @@ function identity.is_local(address)
 	return tables.contains(net.interfaces(), address)
 end
 
+---Returns whether other hosts can use an address, unlike a loopback or link-local one.
+---@param address string
+---@return boolean
+function identity.is_reachable(address)
+	return not (net.inside(address, "127.0.0.0/8") or net.inside(address, "169.254.0.0/16")
+		or address == "::1" or net.inside(address, "fe80::/10"))
+end
+
 -- Who this machine is.  Without an inventory: what the policy alone can say.
 ---@param policy Policy
 ---@param inventory Inventory?

@@ -103,15 +103,6 @@ function advice.state_of_member(f, cluster, member)
 	return (dead == "word" or absent) and "terminated" or state
 end
 
----Returns whether a member belongs on this node, even if it is registered under a host name.
----@param f Facts
----@param member Member
----@return boolean
-function advice.is_here(f, member)
-	local instances = f.inventory and liveness.instances_of(member, f.inventory) or {}
-	return clusters.at_my_address(member, f.me) or tables.any(instances, function(one) return one.id == f.me.id end)
-end
-
 -- Returns the provider's advice on the host names that it has guessed, if the URLs use them. One such name that
 -- resolves shows that the guess is right.
 ---@param inventory Inventory

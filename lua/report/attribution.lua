@@ -43,6 +43,7 @@ local EXIT_CAUSES = { ["disk-full"] = "disk-full", certificate = "certificate-in
 ---@param exit {class: string?, reason: string}
 ---@return string?
 function attribution.of_exit(host, exit)
+	if host.foreign and contains(exit.reason, "cannot assign requested address") then return "address-not-local" end
 	return attribution.of_file_error(host, exit.reason) or EXIT_CAUSES[exit.class]
 end
 

@@ -188,9 +188,14 @@ causes.TABLE = {
 		explains = ANY_WAIT,
 	},
 	["peer-url-stale"] = {
-		meaning = "A member is registered at another peer URL than the one at which its instance responds.",
-		runbook = NODE, severity = "warning", subject = "cluster", logged = false,
+		meaning = "A member is registered at another peer URL than its node now has.",
+		runbook = NODE .. "#a-nodes-address-has-changed", severity = "warning", subject = "cluster", logged = false,
 		explains = MAINTENANCE_WAITS,
+		variants = { -- the member does not respond at its new address
+			["local"] = { escalates = true,
+				explains = all(MAINTENANCE_WAITS, { "member-down/local", "learner-stuck/local", "not-started" }) },
+			listed = { escalates = true },
+		},
 	},
 	["permission-denied"] = {
 		meaning = "The service's user may not use a file or directory, or its file system is read-only.",

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local members = require "report.members"
+local own_member = require "report.own_member"
 local tables = require "util.tables"
 
 ---@class ClusterHealth
@@ -63,7 +64,7 @@ end
 ---@return boolean
 function health.is_single_node(f)
 	return (f.desired or 1) == 1
-		and not tables.any(f.probes, function(probe) return not tables.contains(f.me.peer_urls, probe.peer_url) end)
+		and not tables.any(f.probes, function(probe) return not own_member.is_target(f, probe) end)
 end
 
 ---Returns whether the local etcd ignores new writes, although it reports that it is healthy.

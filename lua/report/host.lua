@@ -5,12 +5,15 @@ local fs = require "core.fs"
 local net = require "core.net"
 local task = require "core.task"
 local advice = require "report.advice"
+local clusters = require "facts.clusters"
+local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
 local etcdctl = require "etcd.etcdctl"
 local identity = require "facts.identity"
 local live_damage = require "report.live_damage"
 local lost_access = require "report.lost_access"
 local overrides = require "etcd.overrides"
+local own_member = require "report.own_member"
 local permissions = require "report.permissions"
 local shell = require "util.shell"
 local standby = require "script.standby"
@@ -23,6 +26,8 @@ local tls_files = require "report.tls_files"
 ---@field pause string?  the path of the pause file
 ---@field etcdctl EtcdctlAccess?  for the commands in the advice
 ---@field foreign string?  the address to listen on, if this node does not have it
+---@field addresses string[]?  with `foreign`: those of the same family that this node has, other than link-local ones
+---@field stored_member Member?  this node's member in its database; only for a command to which no member list responds
 ---@field denied Denial[]?
 ---@field full string?  the data or WAL directory, if its disk is full
 ---@field exhausted boolean?  that disk has no room even for a small file
@@ -90,6 +95,20 @@ local function inspect_address(found, by)
 	found.foreign = not ALWAYS_LOCAL[address] and not identity.is_local(address) and address or nil
 end
 
+local function inspect_interfaces(found)
+	local function is_ipv6(address) return address:find ":" ~= nil end
+	found.addresses = found.foreign and tables.filter(net.interfaces() or {}, function(address)
+		return identity.is_reachable(address) and is_ipv6(address) == is_ipv6(found.foreign)
+	end)
+end
+
+local function inspect_member(found, by)
+	local data, path = by.state and by.facts and by.facts.data_dir, datadir.of(by.policy).database
+	if not data or not path or data.state ~= "member" then return end
+	found.stored_member = not tables.find(by.facts.clusters, "id", data.cluster_id)
+		and clusters.find(database.members(path), data.member_id) or nil
+end
+
 local function inspect_tls(found, by)
 	found.tls = by.tls or by.state and tls_files.inspect(by.policy, by.state, by.facts, task.time())
 end
@@ -122,8 +141,8 @@ end
 ---Each sets some fields of the host. For the service, it must not wait.
 ---@type fun(found: Host, by: Inspector)[]
 local INSPECTIONS = {
-	locate_pause_file, locate_credentials, inspect_disks, inspect_data, inspect_address, inspect_tls, inspect_permissions,
-	inspect_lost_access,
+	locate_pause_file, locate_credentials, inspect_disks, inspect_data, inspect_address, inspect_interfaces,
+	inspect_member, inspect_tls, inspect_permissions, inspect_lost_access,
 }
 
 ---(waits, for a command) Inspects this node. An inspection that raises an error does not stop the others.
@@ -142,6 +161,26 @@ end
 local function code_of(denial, files)
 	if denial.backups then return "permission-denied/backups" end
 	return tables.contains(files and files.paths, denial.wanted) and "permission-denied/credentials" or "permission-denied"
+end
+
+-- Returns whether this node's member was at the address that it lacks, and the node has another one.
+local function has_moved(s)
+	local f = s.facts
+	if not f or f.data_dir.state ~= "member" or not (s.host.addresses or {})[1] then return false end
+	local url = (own_member.of(f) or f.me).peer_urls[1]
+	return url ~= nil and net.url(url).host == s.host.foreign
+end
+
+local function add_foreign(s, add)
+	local detail = ("this node cannot listen on %s, which no active network interface has"):format(s.host.foreign)
+	local nat = 'behind NAT, set the policy key `etcd.listen` to "any" or to a local address'
+	local other = "Otherwise correct the provider option `self` or the policy key `etcd.address`, or bring the interface "
+		.. "up if it is down"
+	if not has_moved(s) then return add("address-not-local", detail, { nat, other }) end
+	add("address-not-local", ("%s. It now has %s"):format(detail, advice.names(s.host.addresses)), {
+		("if its address has changed, either give it %s back, or put the new address into the instance list on every node "
+			.. "(the policy key `discover`). Then restart the service"):format(s.host.foreign),
+		"If it is " .. nat, other })
 end
 
 ---@type Detector
@@ -175,12 +214,7 @@ function host.detect(s, add)
 			("the disk of %s is full: there is no space left for etcd's next WAL file, which takes 64 MB"):format(s.host.full),
 			"enlarge that volume, or free space on it. Do not delete anything in `member`")
 	end
-	if s.host.foreign then
-		add("address-not-local",
-			("this node cannot listen on %s, which no active network interface has"):format(s.host.foreign),
-			{ 'behind NAT, set the policy key `etcd.listen` to "any" or to a local address', "Otherwise correct the provider "
-				.. "option `self` or the policy key `etcd.address`, or bring the interface up if it is down" })
-	end
+	if s.host.foreign then add_foreign(s, add) end
 end
 
 return host

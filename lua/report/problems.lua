@@ -52,10 +52,10 @@ local problems = {}
 
 -- The modules whose `detect` is a detector. Causes come before their effects.
 local MODULES = {
-	require "report.host", require "report.detectors.supervisor", require "report.tls",
-	require "report.detectors.quorum", require "report.detectors.data", require "report.detectors.ports",
-	require "report.detectors.voters", require "report.detectors.discovery", require "report.detectors.pause",
-	require "report.detectors.node", (require "report.detectors.jobs"),
+	require "report.host", require "report.detectors.supervisor", require "report.detectors.addresses",
+	require "report.tls", require "report.detectors.quorum", require "report.detectors.data",
+	require "report.detectors.ports", require "report.detectors.voters", require "report.detectors.discovery",
+	require "report.detectors.pause", require "report.detectors.node", (require "report.detectors.jobs"),
 }
 
 local SEVERITIES = { "critical", "warning", "notice" }

@@ -79,12 +79,20 @@ local function trusts_nobody(f)
 	return rejected
 end
 
-local function describe(findings, renewal, f)
+-- The advice for a changed address includes a restart.
+local function remedy_of(finding, s, f)
+	if finding.uncovered and finding.remedy == "reissue" and tables.find(s.found, "code", "peer-url-stale/local") then
+		return ("To keep the new address, install a certificate from the cluster's CA that covers %s and allows server and "
+			.. "client authentication"):format(finding.uncovered)
+	end
+	return REMEDIES[finding.untrusted and trusts_nobody(f) and "replace_ca" or finding.remedy]
+end
+
+local function describe(findings, renewal, s, f)
 	local texts, remedies = {}, {}
 	for i, one in ipairs(findings) do
 		texts[i] = one.text
-		local remedy = one.remedy == "issue" and renewal and renewal_advice(renewal)
-			or REMEDIES[one.untrusted and trusts_nobody(f) and "replace_ca" or one.remedy]
+		local remedy = one.remedy == "issue" and renewal and renewal_advice(renewal) or remedy_of(one, s, f)
 		if not tables.contains(remedies, remedy) then table.insert(remedies, remedy) end
 	end
 	local effect = findings[1].proven and "this node's certificate is refused on new peer connections: "
@@ -186,12 +194,12 @@ function tls.detect(s, add)
 		tables.find(s.found, "code", "permission-denied/credentials")
 	local invalid, expiring = tls.faults(files, f)
 	if invalid[1] then
-		local detail, step = describe(invalid, renewal, f)
+		local detail, step = describe(invalid, renewal, s, f)
 		add("certificate-invalid", with_effect(f, detail), step).key = detail
 	elseif f and not denied and not (files.changed and f.now <= files.changed) then
 		of_handshakes(files, f, add)
 	end
-	if expiring[1] then add("certificate-expiring", describe(expiring, renewal)) end
+	if expiring[1] then add("certificate-expiring", describe(expiring, renewal, s)) end
 end
 
 return tls

@@ -5,6 +5,7 @@ local fs = require "core.fs"
 local net = require "core.net"
 local x509 = require "core.x509"
 local yaml = require "core.yaml"
+local advice = require "report.advice"
 local auto_tls = require "etcd.auto_tls"
 local certificate_chain = require "etcd.certificate_chain"
 local certificates = require "etcd.certificates"
@@ -24,6 +25,7 @@ local tables = require "util.tables"
 ---@class TlsFinding
 ---@field kind "expiring"|"invalid"|"suspect"  a suspect file is a fault only if handshakes fail on `port`
 ---@field untrusted boolean?  no CA in this node's CA file has signed the certificate
+---@field uncovered string?  the host of this node's URL, which the certificate does not name
 ---@field proven boolean?  of a suspect file: new peer connections will fail, so it is a fault already
 ---@field path string
 ---@field text string
@@ -112,12 +114,15 @@ end
 -- An analysis takes milliseconds, so it is repeated only when a file changes.
 local last = { analyses = {} }
 
+-- Adds a finding, and returns it.
+---@return TlsFinding?
 local function report(scan, kind, file, remedy, text, proven)
 	local tls = scan.policy.etcd.tls
 	local issued = tls.issue and (file.path == tls.cert or file.path == tls.key) and remedy ~= "clock"
-	if issued and not scan.started and kind ~= "expiring" then return end -- the next start replaces it
+	if issued and not scan.started and kind ~= "expiring" then return nil end -- the next start replaces it
 	table.insert(scan.result.findings, { kind = kind, path = file.path, port = scan.port, proven = proven or nil,
 		remedy = issued and "issue" or remedy, text = ("%s: %s"):format(issued and "etcd.tls.issue" or file.name, text) })
+	return scan.result.findings[#scan.result.findings]
 end
 
 local function read(scan, file)
@@ -205,22 +210,23 @@ local function check_acceptance(scan, pair, found)
 	local probed = pair.serves_peers and certificates.for_peers(scan.policy.etcd.tls).verify
 	local verified = probed or pair.serves_peers and pair.ca and scan.members[2]
 	local function suspect(text, proven)
-		report(scan, "suspect", pair.cert, "reissue", ("the certificate in %s %s"):format(pair.cert.path, text),
+		return report(scan, "suspect", pair.cert, "reissue", ("the certificate in %s %s"):format(pair.cert.path, text),
 			proven and true)
 	end
 	if leaf.lacks == "serverAuth" and verified or leaf.lacks == "clientAuth" and is_peer_client(scan, pair) then
 		suspect("lacks the extended key usage " .. leaf.lacks, true)
 	end
 	if not check_issuers(scan, pair, found.defect) and found.unverified then
-		suspect(("fails verification against the CA in %s: %s"):format(pair.ca.path, found.unverified),
+		local finding = suspect(("fails verification against the CA in %s: %s"):format(pair.ca.path, found.unverified),
 			probed and found.untrusted)
-		local finding = scan.result.findings[#scan.result.findings]
-		if finding and finding.path == pair.cert.path then finding.untrusted = found.untrusted or nil end
+		if finding then finding.untrusted = found.untrusted or nil end
 	end
 	if host and not certificates.covers(leaf.names, host) then
 		local by_common_name = not leaf.names[1] and not net.address(host) -- an etcd built with an old Go accepts that
-		suspect("is not valid for " .. host,
+		local finding = suspect(("is not valid for %s%s"):format(host,
+			leaf.names[1] and ", only for " .. advice.names(leaf.names) or ""),
 			verified and not by_common_name and tables.find(scan.members, "peer_url", pair.url))
+		if finding then finding.uncovered = host end
 	end
 end
 

@@ -7,6 +7,7 @@
 --   default_policy  the path of the default policy, if that is another
 --   http        JSON responses by URL. A serving etcd also reports its status, and all else refuses the connection
 --   json, all   pass --json or --all
+--   registered  by name, the former address at which a member is still registered, and at which nothing responds
 --   measured    by test module, what replaces its measurements, which by default agree with the probes
 --   files       the contents of further files, by their path in the data directory
 -- SPDX-License-Identifier: MIT
@@ -31,12 +32,22 @@ local wal_log = require "spec.support.wal_log"
 
 local diagnosis = {}
 
-local OWN_OPTIONS = tables.set "host supervisor policy default_policy http json all files measured"
+local OWN_OPTIONS = tables.set "host supervisor policy default_policy http json all files measured registered"
 local APPLIED, REVISION = 10, 7
 
 local function overlay(defaults, given)
 	for key, value in pairs(given or {}) do defaults[key] = value end
 	return defaults
+end
+
+local function register_at(f, name, address)
+	local url, lists = ("http://%s:2380"):format(address), {}
+	for _, group in ipairs { f.probes, f.clusters } do
+		for _, holder in pairs(group) do table.insert(lists, holder.members or {}) end
+	end
+	for _, list in ipairs(lists) do (tables.find(list, "name", name) or {}).peer_urls = { url } end
+	f.probes[url] = { key = url, former = true, name = name, peer_url = url, client_url = ("http://%s:2379"):format(address),
+		verdict = "unknown", code = "timeout", why = "request timed out" }
 end
 
 local function facts_of(situation)
@@ -47,6 +58,7 @@ local function facts_of(situation)
 	options.machines = overlay({ a = "live", b = "live", c = "live" }, situation.machines)
 	options.answers = overlay({ a = not situation.disk and "quorum" or nil }, situation.answers)
 	local f = testing.facts(options)
+	for name, address in pairs(situation.registered or {}) do register_at(f, name, address) end
 	f.host = overlay({ pause = "/var/lib/etcd-bootstrap/pause" }, situation.host)
 	f.supervisor = situation.supervisor and overlay({ running = true, state = "run", jobs = {} }, situation.supervisor)
 	return f
@@ -131,7 +143,8 @@ local function measurements(f, given)
 	end
 	for _, key in ipairs(tables.sorted(f.probes)) do
 		local probe = f.probes[key]
-		if probe.peer_url ~= f.me.peer_urls[1] then
+		local moved = tables.any(f.probes, function(other) return other.former and other.name == probe.name end)
+		if probe.name ~= f.me.name and (probe.former or not moved) then
 			table.insert(measured.peer, peer_like(probe, (given.peer or {})[key] or {}))
 			local instance = tables.find(f.inventory and f.inventory.instances, "id", key) or {}
 			measured.peer[#measured.peer].gone = instance.state == "dead" or instance.surplus

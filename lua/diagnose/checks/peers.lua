@@ -9,6 +9,7 @@ local duration = require "util.duration"
 local launches = require "launch.launches"
 local liveness = require "facts.liveness"
 local overrides = require "etcd.overrides"
+local own_member = require "report.own_member"
 local tables = require "util.tables"
 local task = require "util.task"
 
@@ -50,14 +51,14 @@ end
 local function targets(f)
 	local list, cluster = {}, clusters.own(f)
 	for _, member in ipairs(cluster and cluster.members or {}) do
-		if member.peer_urls[1] and not advice.is_here(f, member) then
+		if member.peer_urls[1] and not own_member.is(f, member) then
 			table.insert(list, { name = member.name ~= "" and member.name or member.instance or member.peer_urls[1],
 				url = member.peer_urls[1], gone = is_gone(f, member) })
 		end
 	end
 	for _, key in ipairs(cluster and cluster.members[1] and {} or tables.sorted(f.probes)) do
 		local probe = f.probes[key]
-		if not tables.contains(f.me.peer_urls, probe.peer_url) then
+		if not own_member.is_target(f, probe) then
 			table.insert(list, { name = probe.name or key, url = probe.peer_url })
 		end
 	end

@@ -102,10 +102,6 @@ function names.stop(run)
 	end
 end
 
-function names.reachable(address)
-	return not (net.inside(address, "127.0.0.0/8") or net.inside(address, "169.254.0.0/16")
-		or address == "::1" or net.inside(address, "fe80::/10"))
-end
 -- (waits) Sees to it that this machine finds its own etcd by a name that stands for its loopback interface, as Debian
 -- has it in /etc/hosts: etcd listens at the address that the others know.
 ---@param run Run
@@ -113,7 +109,7 @@ end
 function names.lead_home(run, f)
 	local host = f.me.address
 	if not f.me.peer_urls[1] or net.address(host) then return end
-	if tables.any(names.resolve(run, { [host] = true })[host] or {}, names.reachable) then return end
+	if tables.any(names.resolve(run, { [host] = true })[host] or {}, identity.is_reachable) then return end
 	local peers, clients = identity.listen(run.policy, f)
 	for mine, heard in pairs { [f.me.peer_urls[1]] = peers[1], [f.me.client_urls[1]] = clients[1] } do
 		local at = net.url(heard).host
@@ -136,12 +132,12 @@ function names.mine(me, instance, resolved)
 		for _, address in ipairs(resolved[list[i]] or {}) do table.insert(list, address) end
 	end
 	for _, address in ipairs(net.interfaces() or {}) do
-		if names.reachable(address) then table.insert(list, address) end
+		if identity.is_reachable(address) then table.insert(list, address) end
 	end
-	local on_loopback = tables.any(list, function(host) return net.address(host) and not names.reachable(host) end)
+	local on_loopback = tables.any(list, function(host) return net.address(host) and not identity.is_reachable(host) end)
 	for host, addresses in pairs(not on_loopback and resolved or {}) do
 		for _, address in ipairs(host:find "localhost" and {} or addresses) do
-			if not names.reachable(address) then table.insert(list, host) end
+			if not identity.is_reachable(address) then table.insert(list, host) end
 		end
 	end
 	return list

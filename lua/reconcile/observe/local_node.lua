@@ -11,7 +11,6 @@ local database = lazy "etcd.storage.database"
 local launched = lazy "launch.launched"
 local launches = lazy "launch.launches"
 local multihomed = require "reconcile.observe.multihomed"
-local names = require "reconcile.observe.hostnames"
 local root_state = require "etcd.storage.root_state"
 local states = require "etcd.storage.state"
 local tentative = require "reconcile.observe.tentative"
@@ -51,7 +50,7 @@ local function unremembered(run, data)
 	end
 	mine.name = mine.name or "id-" .. etcd.hex(data.member_id)
 	for _, address in ipairs(net.interfaces() or {}) do
-		mine.address = mine.address or names.reachable(address) and address or nil
+		mine.address = mine.address or identity.is_reachable(address) and address or nil
 	end
 	if not mine.address then return mine end
 	local set = run.policy.etcd

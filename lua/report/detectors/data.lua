@@ -1,10 +1,8 @@
--- Detects what is wrong with the cluster's data: discarded writes, alarms, divergence and stale member entries. Pure.
+-- Detects what is wrong with the cluster's data: discarded writes, alarms and divergence. Pure.
 -- SPDX-License-Identifier: MIT
 local alarms = require "report.alarms"
 local divergence = require "report.divergence"
 local health = require "report.health"
-local stale_urls = require "facts.stale_urls"
-local step_list = require "util.step_list"
 
 local data = {}
 
@@ -38,7 +36,6 @@ function data.detect(s, add)
 		end
 	end
 	for _, line in ipairs(divergence.lines(f)) do add("data-diverged", line) end
-	for _, stale in ipairs(stale_urls.of(f, s.etcdctl)) do add("peer-url-stale", stale.detail, step_list.from(stale)) end
 end
 
 return data

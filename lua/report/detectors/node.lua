@@ -123,7 +123,8 @@ local function is_reported_elsewhere(s, step)
 	local lost = s.lost and not (data.state == "damaged" or data.incomplete or data.locked or f.me.running)
 	local split = step.action == "fail" and f.me.running and clusters.two_with_quorum(f)
 	local deleted = data.state == "empty" and (tables.find(s.jobs, "name", "membership") or {}).critical
-	return lost or split or deleted or s.host.damage
+	local moved = f.me.uncovered and step.advice == f.me.uncovered and tables.find(s.found, "code", "peer-url-stale/local")
+	return lost or split or deleted or moved or s.host.damage
 		or partial.foreign or partial.doubt and step.action == "remove"
 end
 

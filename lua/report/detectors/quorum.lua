@@ -6,6 +6,7 @@ local data_sets = require "facts.data_sets"
 local health = require "report.health"
 local liveness = require "facts.liveness"
 local missing_instances = require "report.missing_instances"
+local own_member = require "report.own_member"
 local plan = require "sdk.plan"
 local ports = require "report.detectors.ports"
 local step_list = require "util.step_list"
@@ -48,7 +49,7 @@ local function count_voters(s, cluster, voters)
 		local silent, state = clusters.silent(member, f.probes), advice.state_of_member(f, cluster, member)
 		if quorum.has_moved(f, cluster, member) then
 			state = "moved"
-		elseif silent and advice.is_here(f, member) then
+		elseif silent and own_member.is(f, member) then
 			state = own_state(s)
 		elseif silent and state ~= "empty" and state ~= "incomplete" and state ~= "terminated" then
 			table.insert(found.silent, plan.who(member))

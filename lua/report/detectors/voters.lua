@@ -8,6 +8,7 @@ local liveness = require "facts.liveness"
 local members = require "report.members"
 local missing_instances = require "report.missing_instances"
 local net = require "core.net"
+local own_member = require "report.own_member"
 local pause = require "report.detectors.pause"
 local plan = require "sdk.plan"
 local step_list = require "util.step_list"
@@ -15,10 +16,6 @@ local tables = require "util.tables"
 local tls = require "report.tls"
 
 local voters = {}
-
-local function is_local(f, member)
-	return member.id == f.data_dir.member_id or advice.is_here(f, member)
-end
 
 local function responds(status)
 	return advice.state_of_probe(status.probe) == "running"
@@ -125,7 +122,9 @@ end
 -- A voter with quorum is unhealthy because of an alarm or its data.
 local function has_listed_cause(s, probe)
 	return probe.verdict == "quorum" or tls.failure(probe)
-		or tables.any(s.found, function(problem) return problem.peers and problem.peers[probe.peer_url] end)
+		or tables.any(s.found, function(problem) -- the node at the new address may be a replacement
+			return problem.peers and problem.peers[probe.peer_url] and problem.code ~= "peer-url-stale/listed"
+		end)
 end
 
 local function add_local(s, add, code, detail)
@@ -139,7 +138,7 @@ local function of_voters(s, state, add)
 	local f = s.facts
 	local unexplained = tables.filter(state.down, function(status) return not has_listed_cause(s, status.probe) end)
 	if not unexplained[1] then return end
-	local others = tables.filter(unexplained, function(status) return not is_local(f, status.member) end)
+	local others = tables.filter(unexplained, function(status) return not own_member.is(f, status.member) end)
 	local problem = others[1] and add("member-down", describe_voters(state), voter_advice(s, state.cluster, others))
 		or add_local(s, add, "member-down/local", describe_voters(state))
 	problem.key = ""
@@ -152,8 +151,8 @@ end
 
 local function of_learner(s, add)
 	local detail, step, member = members.stuck_learner(s.facts)
-	if not detail then return end
-	if is_local(s.facts, member) then
+	if not detail or not member then return end
+	if own_member.is(s.facts, member) then
 		add_local(s, add, "learner-stuck/local", detail)
 	else
 		add("learner-stuck", detail, step)
@@ -195,7 +194,9 @@ local function advise_growth(s, idle)
 end
 
 local function advise_promotion(f, learner)
-	if is_local(f, learner) then return { "this node has yet to be promoted", "If that lasts, read the service's log" } end
+	if own_member.is(f, learner) then
+		return { "this node has yet to be promoted", "If that lasts, read the service's log" }
+	end
 	return { "a learner has yet to be promoted",
 		"If that lasts, run `etcd-bootstrap diagnose` on " .. (learner.instance or name_of(learner)) }
 end
@@ -204,7 +205,7 @@ local function of_size(s, state, add)
 	local f = s.facts
 	if state.down[1] or state.voters >= (f.desired or 0) then return end
 	local idle, learner = idle_nodes(s), tables.find(state.cluster.members, "learner", true)
-	local here = idle.here or learner and is_local(f, learner)
+	local here = idle.here or learner and own_member.is(f, learner)
 	local problem = add(here and "too-few-voters/local" or "too-few-voters",
 		("the cluster has only %d of %d desired voters%s"):format(state.voters, f.desired, margin(state)),
 		learner and advise_promotion(f, learner) or advise_growth(s, idle))

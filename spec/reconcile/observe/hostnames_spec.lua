@@ -1,6 +1,7 @@
 -- What the host names in peer URLs stand for, as a look asks for it.
 -- SPDX-License-Identifier: MIT
 local http = require "core.http"
+local identity = require "facts.identity"
 local names = require "reconcile.observe.hostnames"
 local net = require "core.net"
 local task = require "core.task"
@@ -107,8 +108,8 @@ describe("names", function()
 	end)
 
 	it("lead nowhere by an address of the loopback interface, or of one link", function()
-		for _, address in ipairs { "127.0.1.1", "169.254.1.1", "::1", "fe80::1" } do assert.is_false(names.reachable(address), address) end
-		for _, address in ipairs { "10.0.0.1", "fd00::1", "2001:db8::1" } do assert.is_true(names.reachable(address), address) end
+		for _, address in ipairs { "127.0.1.1", "169.254.1.1", "::1", "fe80::1" } do assert.is_false(identity.is_reachable(address), address) end
+		for _, address in ipairs { "10.0.0.1", "fd00::1", "2001:db8::1" } do assert.is_true(identity.is_reachable(address), address) end
 	end)
 
 	it("of this machine lead to where its etcd listens, unless they lead to it already", function()
