@@ -131,10 +131,12 @@ function attribution.replace_commands(text, replace)
 	end))
 end
 
--- Returns the position at which the command ends that a word begins. A script may write ours without backticks.
+local PROGRAMS = tables.set "chmod chown etcd-bootstrap etcdctl etcdutl systemctl"
+
+-- Returns the position at which the command ends that a word begins. Without backticks, it ends with its clause.
 local function end_of_command(text, from)
 	local after = text:match("^[^ `]*`[^`]*`()", from)
-	if after or not text:find("^%(?etcd%-bootstrap %l", from) then return after end
+	if after or not PROGRAMS[text:match("^%(?(%S+) ", from)] then return after end
 	return text:find("[,;.)] ", from) or #text
 end
 

@@ -190,7 +190,8 @@ function restore.commands(o)
 	local made = { token = ("%s-after-%s"):format(o.token, hex), file = file, snapshot = {}, machines = {} }
 	made.cluster_id = etcd.identify(o.founders, made.token)
 	if o.best then
-		table.insert(made.snapshot, (etcd_version.at_least(o.version, "3.4") == false and "ETCDCTL_API=3 " or "")
+		-- With `env`, it also works as a list of arguments, or after another command such as `timeout`.
+		table.insert(made.snapshot, (etcd_version.at_least(o.version, "3.4") == false and "env ETCDCTL_API=3 " or "env ")
 			.. etcdctl.command(etcdctl.access(set), { o.best.client_url }, "snapshot", "save", file))
 	elseif o.account then
 		table.insert(made.snapshot, copy_as_account(o.account, file))

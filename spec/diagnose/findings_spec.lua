@@ -87,7 +87,7 @@ describe("diagnose", function()
 		f.me.etcd_version = nil
 		f.probes = { a = build.etcd("a", "no-quorum", {}, "255"), b = build.etcd("b", "quorum", {}, "16") }
 		f.probes.a.version, f.probes.b.version = "3.3.1", "3.8.0"
-		assert.matches("^ETCDCTL_API=3 ", examined({ { revision = 7, client_url = build.client "a" } }).restore.snapshot[1])
+		assert.matches("^env ETCDCTL_API=3 ", examined({ { revision = 7, client_url = build.client "a" } }).restore.snapshot[1])
 	end)
 
 	it("reads the log of a member, and asks finish where its etcd runs", function()

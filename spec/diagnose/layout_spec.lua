@@ -77,6 +77,10 @@ describe("wrapping", function()
 			terminal.wrap(attribution.words "stop it, run (`df  -i /a b`), and etcd-bootstrap recover --yes. It's `odd one", "1. ", 18))
 	end)
 
+	it("keeps a command without backticks on one line", function()
+		assert.same({ "use", "chmod o-w /a.lua;", "go" }, attribution.words "use chmod o-w /a.lua; go")
+	end)
+
 	it("loses nothing of any text", function()
 		local parts = { " ", "  ", "`", "a", "é", ". ", "(", "etcd-bootstrap run", "\255" }
 		math.randomseed(tonumber(os.getenv "SEED" or "1"))

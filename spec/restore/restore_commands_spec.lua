@@ -23,7 +23,7 @@ describe("restore", function()
 		local r = commands {}
 		assert.equal("t-after-ff", r.token)
 		assert.equal((etcd.identify(FOUNDERS, "t-after-ff")), r.cluster_id)
-		assert.same({ "ETCDCTL_ENDPOINTS=http://10.0.0.1:2379 etcdctl snapshot save /var/lib/etcd.ff.snapshot" }, r.snapshot)
+		assert.same({ "env ETCDCTL_ENDPOINTS=http://10.0.0.1:2379 etcdctl snapshot save /var/lib/etcd.ff.snapshot" }, r.snapshot)
 		assert.same({ "a", "b" }, { r.machines[1].name, r.machines[2].name })
 		assert.same({
 			"mkdir -p -m 700 /var/lib/etcd",
@@ -46,7 +46,7 @@ describe("restore", function()
 	for _, case in ipairs(tools) do
 		it("restores by a tool that takes the lost members out of the data, for etcd " .. case[1], function()
 			local r = commands { version = case[1] }
-			assert.equal(case[2], r.snapshot[1]:match "^(.*)ETCDCTL_ENDPOINTS=%S+ etcdctl snapshot save ")
+			assert.equal(case[2], r.snapshot[1]:match "^env (.*)ETCDCTL_ENDPOINTS=%S+ etcdctl snapshot save ")
 			assert.equal("etcdutl snapshot restore ", r.machines[1].commands[3]:sub(1, 25))
 		end)
 	end
