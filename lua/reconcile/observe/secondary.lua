@@ -124,8 +124,9 @@ end
 
 -- This evidence decides by itself, before any token, so it must be a record of the cluster's ID.
 local is_named = affiliation.accepting {
-	data = true, claim = true, marker = true, started = true, asked_remove = true, superseded_by = true, ordered = true,
-	rejoining = false, -- without an order, the store may name another environment's cluster
+	data = true, claim = true, marker = true, started = true, asked_remove = true, superseded_by = true,
+	-- These would let a copied state directory overrule its policy's token, and an old order overrule a newer marker.
+	rejoining = false, ordered = false,
 	listed = false, peer_url = false, -- a neighbour may use the secondary addresses of the listed instances
 }
 

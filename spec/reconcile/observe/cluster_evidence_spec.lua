@@ -24,7 +24,6 @@ local function has_record(f, id)
 end
 
 local function has_asked(f) return tables.find(f.journal.asked_remove, "cluster_id", ID) ~= nil end
-local function is_ordered(successor) return successor ~= nil and successor.ordered and successor.id == ID end
 
 describe("the evidence for a cluster", function()
 	it("has each kind under its own name", function()
@@ -56,7 +55,7 @@ describe("the evidence for a cluster", function()
 		end
 	end)
 
-	it("leads to its secondary addresses if it is recorded, was asked for a removal, or is named by an order", function()
+	it("leads to its secondary addresses if it is recorded, or was asked for a removal", function()
 		local secondary = fresh("reconcile.observe.secondary", { ["core.log"] = { info = function() end } })
 		local url = "http://10.2.0.3:2380"
 		local probes = { [url] = build.with(build.etcd("c", "no-quorum", {}), { key = url, peer_url = url }) }
@@ -65,7 +64,7 @@ describe("the evidence for a cluster", function()
 			local f, successor = situations.random(seed)
 			f.inventory.instances[1].other_addresses = { private_v4 = { "10.2.0.3" } }
 			local rejected = secondary.reject(run_of(f, successor), f, probes, past)
-			assert.equal(has_record(f, ID) or has_asked(f) or is_ordered(successor), rejected[ID] == nil, "seed " .. seed)
+			assert.equal(has_record(f, ID) or has_asked(f), rejected[ID] == nil, "seed " .. seed)
 		end
 	end)
 
@@ -74,7 +73,7 @@ describe("the evidence for a cluster", function()
 			["etcd.token_record"] = setmetatable({ read = function() return false end }, { __index = require "etcd.token_record" }) })
 		for seed = 1, SEEDS do
 			local f, successor = situations.random(seed)
-			local ordered = is_ordered(successor)
+			local ordered = successor ~= nil and successor.ordered and successor.id == ID
 			local expected = ordered or tables.contains(f.journal.clusters, ID) or has_asked(f)
 				or tables.any(f.cluster.members, function(member) return member.peer_urls[1] == f.me.peer_urls[1] end)
 			partial_list.observe(run_of(f, successor), f)

@@ -35,7 +35,7 @@ end
 -- Returns node c's network after a pass, and whether it is held back.
 local function observe(s)
 	local token = s.has_token and "ours" or tokens.DEFAULT
-	local second_token = (s.neighbour or s.rejoins) and s.other_token or token
+	local second_token = s.neighbour and s.other_token or token
 	local second = cluster_on(2, s.adopted and "adopted" or second_token)
 	local own, responses = s.neighbour and cluster_on(1, token) or second, {}
 	local fakes = {
@@ -61,13 +61,8 @@ local function observe(s)
 	f.journal.clusters, f.journal.seen = { s.remembers and own.cluster_id or nil }, second.cluster_id
 	serve(responses, second, s.cohabits and 3 or 2)
 	if s.own_runs then serve(f.probes, own, 1) end
-	local stored = { members = s.remembers and own or nil }
-	if s.rejoins then -- the second cluster has replaced one at the same addresses
-		stored.members, stored.listed = cluster_on(2, "former"), { successor = second.cluster_id, ordered = s.ordered }
-		f.journal.clusters, f.marker = { stored.members.cluster_id }, s.marker and stored.members or nil
-	end
 	local run = { policy = policy, overrides = {}, client = s.client, state = { journal = function() return f.journal end,
-		recall = function(_, key) return stored[key] end } }
+		recall = function(_, key) return key == "members" and s.remembers and own or nil end } }
 	multihomed.search(run, f)
 	return f.inventory.instances[3].peer_url, multihomed.unproven(run, f) ~= nil, f.journal.seen ~= nil
 end
@@ -96,17 +91,6 @@ describe("a cluster at secondary addresses", function()
 	} do
 		it(name, function()
 			assert.same({ url(case[1], 3), case[2], true }, { observe(case[3]) })
-		end)
-	end
-
-	for obstacle, s in pairs {
-		["it has another token"] = { rejoins = true, has_token = true, recorded = true, other_token = "other" },
-		["the marker still names the replaced cluster"] = { rejoins = true, marker = true },
-	} do
-		it(("is rejoined although %s, but only on an order"):format(obstacle), function()
-			assert.equal(url(1, 3), (observe(s)))
-			s.ordered = true
-			assert.same({ url(2, 3), false, true }, { observe(s) })
 		end)
 	end
 end)
