@@ -19,13 +19,17 @@ table.insert(package.searchers, 2, function(name)
 	return shipped.names[legacy.current_name(name)] and load_script or nil
 end)
 
-local embedded, users_modules, lua_require = tables.set(table.concat(embed.names "", " ")), {}, require
+local embedded, lua_require = tables.set(table.concat(embed.names "", " ")), require
 
--- Returns the user's file that has the name of a private module. A working copy of that module is not the user's.
----@param name any
----@return string?
-local function namesake(name)
-	if not embedded[name] or shipped.names[name] or name:find "^sdk%." or name:find "^testing" then return nil end
+local namesakes = {} ---@type table<string, string?>  the user's files that are named like private modules
+local builtin = tables.copy(package.loaded) -- the engine's modules, since package.loaded may come to hold the user's
+
+local function is_private(name)
+	return embedded[name] and not (shipped.names[name] or name:find "^sdk%." or name:find "^testing")
+end
+
+-- A working copy of the engine's module is not the user's.
+local function find_namesake(name)
 	local path = package.searchpath(name, package.path)
 	return path and not path:find("lua/" .. name .. "%.lua$") and path or nil
 end
@@ -39,13 +43,19 @@ end
 ---@param name string
 ---@return any ...
 function _G.require(name) -- luacheck: ignore 122
-	local path = namesake(name)
-	if not path then return lua_require(name) end
-	local loaded = is_called_by_engine() and package.loaded or users_modules
-	if loaded[name] == nil then
-		local chunk = loaded == users_modules and assert(loadfile(path)) or embed.load(name) --[[@as function]]
-		local value = chunk(name, path)
-		loaded[name] = value == nil or value
+	if not is_private(name) then return lua_require(name) end
+	namesakes[name] = namesakes[name] or find_namesake(name)
+	local path, loaded = namesakes[name], package.loaded
+	if not path then
+		builtin[name] = lua_require(name)
+	elseif is_called_by_engine() then
+		builtin[name] = builtin[name] or embed.load(name)(name)
+	else
+		if loaded[name] == nil or loaded[name] == builtin[name] then
+			local value = (package.preload[name] or assert(loadfile(path)))(name, path)
+			loaded[name] = value == nil or value
+		end
+		return loaded[name]
 	end
-	return loaded[name]
+	return builtin[name]
 end

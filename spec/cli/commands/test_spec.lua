@@ -67,7 +67,14 @@ describe("etcd-bootstrap test", function()
 		local body = [[
 			assert(require "script.check".mine and select(2, pcall(require, "util.tables")).mine)
 			assert(require "providers.static" { "10.0.0.1", self = "10.0.0.1" })
-			assert(require "script.source".mine and require "lint.lint" == require "lint.lint")]]
+			assert(require "script.source".mine and require "lint.lint" == require "lint.lint")
+			local first = require "script.check"
+			package.loaded["script.check"] = "mock"
+			assert(require "script.check" == "mock" and require "providers.command" { "true" })
+			package.loaded["script.check"] = nil
+			assert(require "script.check" ~= first and require "script.check".mine)
+			package.loaded["lint.lint"], package.preload["lint.lint"] = nil, function() return "preloaded" end
+			assert(require "lint.lint" == "preloaded")]]
 		here:write("p_spec.lua", ("it('works', function() %s end)"):format(body))
 		local r = call {}
 		assert.matches("1 success / 0 failures / 0 errors", r.stdout, 1, true)
