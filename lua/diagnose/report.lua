@@ -211,11 +211,15 @@ local function tell_plan(lines, d, refer, brief)
 	local proposed = not d.turn.amendments and d.turn.plan or d.turn.proposed or {}
 	local is_built_in = proposed.row or proposed.action ~= d.turn.plan.action or d.facts.policy_error
 	local custom = is_built_in and "" or " (chosen by the policy's decide function)"
-	table.insert(lines, ("what `etcd-bootstrap run` would do now%s:"):format(custom))
-	for _, text in ipairs(report.telling(d.turn)) do table.insert(lines, "  " .. refer(text)) end
-	if not d.after or brief and d.after.action == "start" then return end
-	table.insert(lines, "what `etcd-bootstrap finish` would do now:")
-	for _, text in ipairs(report.telling { plan = d.after }) do table.insert(lines, "  " .. refer(text)) end
+	local count = #lines
+	local function tell(heading, turn)
+		if brief and turn.plan.action == "start" and not turn.refusal then return end
+		table.insert(lines, heading)
+		for _, text in ipairs(report.telling(turn)) do table.insert(lines, "  " .. refer(text)) end
+	end
+	tell(("what `etcd-bootstrap run` would do now%s:"):format(custom), d.turn)
+	if d.after then tell("what `etcd-bootstrap finish` would do now:", { plan = d.after }) end
+	if #lines > count then table.insert(lines, "") end
 end
 
 ---If there is nothing to do, the text also leaves out what only confirms that, such as the instances and the history.
@@ -231,7 +235,7 @@ function diagnosis.text(d, options)
 	table.insert(lines, "\n" .. shown(d.facts, d.registered))
 	list_checks(lines, d.checks or {}, refer, all) -- a recording from before 0.8.0 has neither tests nor steps
 	tell_plan(lines, d, refer, brief)
-	table.insert(lines, "\nwhat to do:")
+	table.insert(lines, "what to do:")
 	if verdict.nothing then say("  ", verdict.nothing) end
 	for number, text in ipairs(listed) do say(("  %d. "):format(number), text) end
 	for _, text in ipairs(verdict.steps and {} or verdict.advice) do say("  ", text) end

@@ -27,7 +27,8 @@ end
 ---@param mount Mount
 ---@return VolumeFault?
 function volume_faults.of(message, code, mount)
-	if quotes(message, { READ_ONLY }) then return (mount.failed or not mount.read_only) and "broken" or nil end
+	local is_writable = mount.type ~= "" and not mount.read_only
+	if quotes(message, { READ_ONLY }) then return (mount.failed or is_writable) and "broken" or nil end
 	if code ~= "io" then return nil end
 	return quotes(message, BROKEN) and "broken" or quotes(message, FULL) and "full" or "other"
 end

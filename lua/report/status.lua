@@ -128,7 +128,7 @@ local function problem_rows(found)
 	for i, problem in ipairs(found) do
 		out[i] = { severity = problem.severity, subject = report.clean(problem.subject), cause = problem.cause,
 			detail = report.clean(problem.detail), advice = or_null(problem.advice and report.clean(problem.advice)),
-			steps = report.clean_list(problem.steps) }
+			steps = report.clean_list(problem.steps or { problem.advice }) }
 	end
 	return out
 end

@@ -26,8 +26,8 @@ local function results(situation)
 end
 
 describe("the text of diagnose", function()
-	it("fits in 24 lines on a healthy node of up to seven", function()
-		for _, names in ipairs { "a", "abc", "abcde", "abcdefg" } do
+	it("fits in 24 lines on a healthy node of up to nine", function()
+		for _, names in ipairs { "a", "abc", "abcde", "abcdefghi" } do
 			local situation = { members = {}, machines = {}, desired = #names, supervisor = { problems = {} },
 				policy = { marker = { read = function() return false end, write = next } }, marker_configured = true }
 			for name in names:gmatch "." do table.insert(situation.members, name) situation.machines[name] = "live" end
@@ -47,7 +47,7 @@ describe("the text of diagnose", function()
 	it("shows every test with --all, and the instances and the history of a healthy node", function()
 		local text, expected = diagnosis.run { all = true }, results {}
 		assert.same({ expected.ok, expected["not tested"] }, { count(text, "  ok  "), count(text, "  not tested  ") })
-		for _, part in ipairs { "\nINSTANCE ", "\nhistory ", "\npaused ", "\nmarker ", "finish` would do" } do
+		for _, part in ipairs { "\nINSTANCE ", "\nhistory ", "\npaused ", "\nmarker ", "run` would do", "finish` would do" } do
 			assert.matches(part, text)
 			assert.not_matches(part, (diagnosis.run {}))
 		end

@@ -15,7 +15,9 @@ local task = require "core.task"
 local cpu = { name = "cpu" }
 
 local WINDOW = 0.3 -- seconds; three periods of a CPU quota
-local STARVED = 20 -- times as long waiting as running; with four busy processes for each CPU, it is about 5
+-- The requests of the other tests alone can use up a quota of 10 %. etcd then waits up to 30 times as long as it runs.
+local MIN_SHARE = 0.05 -- of one CPU
+local STARVED = 50 -- times as long waiting as running
 
 local function statistics(pid)
 	local ran, waited = 0, 0
@@ -50,7 +52,7 @@ function cpu.judge(measured, view)
 	local detail = ("in %s, etcd's threads ran for %s, and waited %s for a CPU"):format(duration.measured(window),
 		duration.measured(ran), duration.measured(waited))
 	if waited <= window then return view.ok("cpu", nil, detail) end
-	if waited <= STARVED * ran then return view.unusual("cpu", nil, detail) end
+	if ran >= MIN_SHARE * window and waited <= STARVED * ran then return view.unusual("cpu", nil, detail) end
 	view.fail("cpu", nil, detail)
 	view.suspect("etcd is starved of CPU time: " .. detail,
 		"raise its CPU limit (CPUQuota= in the unit, or its cgroup's), or stop what overloads this node (`top`)")

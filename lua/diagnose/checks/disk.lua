@@ -50,8 +50,7 @@ local TLS_KEYS = { "cert", "key", "ca", "peer_cert", "peer_key", "peer_ca" }
 local SLOW_WRITE = 0.1 -- seconds; etcd's default heartbeat interval
 local EXTREME_WRITE = 1 -- seconds; its default election timeout, and the time at which it warns of a slow fdatasync
 local WAL_FILE = 64e6 -- bytes
-local KEPT_FILES = 5 -- etcd's default for WAL files, and for snapshots
-local MIN_INODES = 32 -- for those files, their successors and the state files
+local MIN_INODES = 32 -- for five WAL files and five snapshots, their successors and the state files
 
 ---@return {use: string, path: string}[]
 local function directories(policy)
@@ -164,13 +163,13 @@ end
 local function judge_reserve(volume, detail, view)
 	local probe = volume.holds.data and clusters.probe_at(view.facts, view.facts.me.peer_urls[1]) or {}
 	local spare, inodes = volume.bytes - (probe.db_size or 0), volume.inodes or math.huge
-	if spare >= 2 * WAL_FILE and inodes >= MIN_INODES then
-		return (spare < KEPT_FILES * WAL_FILE and view.unusual or view.ok)("disk-space", volume.path, detail)
+	if spare >= WAL_FILE and inodes >= MIN_INODES then
+		return (spare < 2 * WAL_FILE and view.unusual or view.ok)("disk-space", volume.path, detail)
 	end
 	view.fail("disk-space", volume.path, detail)
 	view.blame { stage = "latent", detail = ("the disk of %s is nearly full: %s"):format(volume.path, detail),
 		advice = ("enlarge that volume, or delete other files on it, until %s and %d inodes are free. Do not delete anything "
-			.. "in `member`"):format(members.size(KEPT_FILES * WAL_FILE + (probe.db_size or 0)), MIN_INODES) }
+			.. "in `member`"):format(members.size(2 * WAL_FILE + (probe.db_size or 0)), MIN_INODES) }
 end
 
 local function judge_space(volume, view)

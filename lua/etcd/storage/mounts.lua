@@ -134,7 +134,7 @@ end
 
 ---@class Mount
 ---@field point string  of the volume; "/" for the root file system
----@field type string
+---@field type string  "" if the mount table is unknown
 ---@field source string  such as a device
 ---@field read_only boolean  this mount is, though another of the same file system need not be
 ---@field failed boolean  the file system has stopped writing. Some kernels do not show that
@@ -147,6 +147,7 @@ function mounts.describe(mountinfo, path)
 	local mount = table.remove(crossed(mountinfo, path)) or { rest = "" }
 	local kind, source, options = mount.rest:match " %- (%S+) (%S*) (%S+)"
 	local set, read_only = tables.set(((options or ""):gsub(",", " "))), mounts.read_only(mountinfo, path)
+	read_only = read_only or kind == "overlay" and set.ro or false -- it has no upper layer
 	return { point = mounts.holding(mountinfo, path) or "/", type = kind or "", source = unescape(source or ""),
 		read_only = read_only, failed = set.emergency_ro or set.shutdown or set.ro and not read_only or false }
 end

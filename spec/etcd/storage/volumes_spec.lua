@@ -23,6 +23,11 @@ describe("mounts.describe", function()
 				mounts.describe(text, "/data/etcd"))
 		end)
 	end
+
+	it("takes an overlay without an upper layer for a read-only mount", function()
+		local found = mounts.describe("1 1 0:1 / / rw - overlay none ro,lowerdir=/a:/b\n", "/data")
+		assert.same({ true, false }, { found.read_only, found.failed })
+	end)
 end)
 
 describe("mounts.holding", function()
