@@ -233,7 +233,7 @@ local function find_self(instances, setting)
 			.. "set %s to this node's instance ID", table.concat(found, ", "), setting)
 	end
 	return nil, ("no listed instance has one of this node's non-loopback IP addresses; "
-		.. (instances[1] and "add this node to the list, or set %s to its instance ID"
+		.. (instances[1] and "add this node to the list, in place of any former address, or set %s to its instance ID"
 			or "the list is empty, so check what the policy key `discover` selects")):format(setting), "conflict"
 end
 

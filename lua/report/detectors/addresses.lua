@@ -40,7 +40,10 @@ local function advise_own(s, old, new)
 	local start = started and "restart the service" or "start the service"
 	local back = ("give this node %s back, also in the instance list"):format(old)
 	local step = ("%s, which registers the new peer URL"):format(start)
-	if needs_certificate(s) then
+	if not f.inventory then -- a node that finds itself by its address is no longer in a static list
+		return { ("either give this node %s back, or replace %s with %s in the instance list on every node%s. Then %s")
+			:format(old, old, new, needs_certificate(s) and ", and install a certificate that covers " .. new or "", start) }
+	elseif needs_certificate(s) then
 		step = ("either %s, or install a certificate that covers %s. Then %s"):format(back, new, start)
 	elseif not registers then
 		step = started and ("if possible, %s, and %s"):format(back, start) or start
@@ -51,7 +54,7 @@ end
 
 local function of_own_member(s, f, member, add)
 	local old, new = host_of(member.peer_urls[1]), f.me.peer_urls[1] and host_of(f.me.peer_urls[1])
-	if not new or clusters.is_here(old, f.me, f.inventory.resolved) or old == new then return nil end
+	if not new or clusters.is_here(old, f.me, (f.inventory or {}).resolved) or old == new then return nil end
 	if responds_as(clusters.probe_at(f, member.peer_urls[1]), member) then return nil end
 	local problem = add("peer-url-stale/local", ("this node's address has changed from %s to %s, so its member %s has the "
 		.. "stale peer URL %s"):format(old, new, plan.hex(member.id), table.concat(member.peer_urls, ",")),
@@ -90,7 +93,7 @@ end
 ---@type Detector
 function addresses.detect(s, add)
 	local f, reported = s.probed, {}
-	if not f or not f.inventory then return end
+	if not f then return end
 	local function explain_silence(member, problem)
 		if problem then problem.peers, reported[member.id] = { [member.peer_urls[1]] = true }, true end
 	end
@@ -100,7 +103,7 @@ function addresses.detect(s, add)
 	if is_data_in_question(f) then return end
 	local own = own_member.of(f)
 	if own and own.peer_urls[1] and not reported[own.id] then explain_silence(own, of_own_member(s, f, own, add)) end
-	for _, member in ipairs((clusters.own(f) or {}).members or {}) do
+	for _, member in ipairs(f.inventory and (clusters.own(f) or {}).members or {}) do
 		if member.peer_urls[1] and not reported[member.id] and not own_member.is(f, member) then
 			explain_silence(member, of_other_member(f, member, add))
 		end

@@ -94,6 +94,31 @@ describe("a node that reboots with another address", function()
 		end)
 	end
 
+	for _, has_tls in ipairs { true, false } do
+		world.it(("is told that after a rejoin if it no longer finds itself in the list, TLS %s"):format(has_tls), function(w)
+			local _ <close> = private_network.attach(w)
+			if has_tls then use_tls(w, NODES) end
+			function w.policy.discover(node) return ("static { file = %q }"):format(node.list) end
+			kept.founded(w, "a b c")
+			w:kill "c"
+			w:wipe "c"
+			kept.keep(w, "c")
+			w:settle "a b c"
+			local id, old, new = w:members("a").by.c.id, move(w)
+			local words = ("replace %s with %s in the instance list on every node"):format(old, new)
+			await_advice(w, "c", old, new, words)
+			kept.keep(w, "c")
+			world.wait(function() return (diagnose(w, "c").supervise or {}).state ~= "boot" and diagnose(w, "c").data_dir.locked end,
+				60, "etcd starts")
+			await_advice(w, "c", old, new, words .. (has_tls and ", and install a certificate that covers" or ""))
+			w:list(NODES)
+			if has_tls then issue(w, "c") end
+			w:stop "c"
+			kept.keep(w, "c")
+			assert_healthy(w, "a b c", id)
+		end)
+	end
+
 	world.it("does not take its old address for a peer if it is the only voter", function(w)
 		local _ <close> = private_network.attach(w)
 		use_tls(w, { "c" })
