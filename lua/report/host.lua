@@ -64,7 +64,7 @@ local function locate_pause_file(found, by)
 end
 
 local function locate_credentials(found, by)
-	found.etcdctl = etcdctl.access(by.policy.etcd)
+	found.etcdctl = etcdctl.access(by.policy.etcd, by.facts and by.facts.me.etcd_version)
 end
 
 local function inspect_disks(found, by)

@@ -6,7 +6,6 @@
 -- and 3.7 calls the old machines.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
-local etcd_version = require "etcd.version"
 local etcdctl = require "etcd.etcdctl"
 local initial_cluster = require "launch.initial_cluster"
 local shell = require "util.shell"
@@ -191,8 +190,8 @@ function restore.commands(o)
 	made.cluster_id = etcd.identify(o.founders, made.token)
 	if o.best then
 		-- With `env`, it also works as a list of arguments, or after another command such as `timeout`.
-		table.insert(made.snapshot, (etcd_version.at_least(o.version, "3.4") == false and "env ETCDCTL_API=3 " or "env ")
-			.. etcdctl.command(etcdctl.access(set), { o.best.client_url }, "snapshot", "save", file))
+		table.insert(made.snapshot,
+			"env " .. etcdctl.command(etcdctl.access(set, o.version), { o.best.client_url }, "snapshot", "save", file))
 	elseif o.account then
 		table.insert(made.snapshot, copy_as_account(o.account, file))
 	else

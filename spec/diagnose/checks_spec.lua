@@ -162,6 +162,7 @@ describe("a measurement on a healthy node", function()
 		{ "cpu", "ok", { cpu = { ran = 0.002, waited = 0.12 } } },
 		{ "cpu", "unusual", { cpu = { ran = 0.15, waited = 0.6 } } },
 		{ "cpu", "unusual", { cpu = { ran = 0.038, waited = 1.2 } } },
+		{ "cpu", "failed", { cpu = { ran = 0, waited = 0 } }, "etcd is starved" },
 		{ "cpu", "failed", { cpu = { ran = 0.03, waited = 2 } }, "etcd is starved" },
 		{ "cpu", "failed", { cpu = { ran = 0.012, waited = 0.411 } }, "etcd is starved" },
 		{ "cpu", "failed", { cpu = { ran = 0.006, waited = 0.813 } }, "etcd is starved" },

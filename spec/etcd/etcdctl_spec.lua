@@ -16,7 +16,7 @@ describe("an etcdctl command", function()
 	after_each(function() here:remove() end)
 
 	local function received(etcd, urls, ...)
-		local command = etcdctl.command(etcdctl.access(etcd), urls, ...)
+		local command = etcdctl.command(etcdctl.access(etcd, "3.6.0"), urls, ...)
 		return assert(proc.run { "sh", "-c", command, env = { PATH = here:path "bin:/usr/bin:/bin" }, timeout = 20 }).stdout,
 			command
 	end
@@ -25,6 +25,13 @@ describe("an etcdctl command", function()
 		local tls = { ca = "ca.crt", cert = "/s", key = "/k", probe_cert = "/it's $a", probe_key = "/b c", verify = true }
 		assert.equal(("ETCDCTL_CACERT=%s/ca.crt\nETCDCTL_CERT=/it's $a\nETCDCTL_ENDPOINTS=%s\nETCDCTL_KEY=/b c\n[get][* ;]")
 			:format(fs.cwd(), HTTPS[1]), (received({ tls = tls }, HTTPS, "get", "* ;")))
+	end)
+
+	it("selects the v3 API, unless etcd is known to have no other", function()
+		for version, expected in pairs { ["3.4.23"] = "3", ["3.5.9"] = "3", unknown = "3", ["3.6.0"] = "none" } do
+			local command = etcdctl.command(etcdctl.access({ tls = {} }, version:match "^%d.*"), HTTP, "get")
+			assert.equal(expected, command:match "^ETCDCTL_API=(%d) " or "none")
+		end
 	end)
 
 	it("lets the shell read the password, and sends it only to URLs of the policy's scheme", function()

@@ -23,7 +23,7 @@ describe("restore", function()
 		local r = commands {}
 		assert.equal("t-after-ff", r.token)
 		assert.equal((etcd.identify(FOUNDERS, "t-after-ff")), r.cluster_id)
-		assert.same({ "env ETCDCTL_ENDPOINTS=http://10.0.0.1:2379 etcdctl snapshot save /var/lib/etcd.ff.snapshot" }, r.snapshot)
+		assert.same({ "env ETCDCTL_API=3 ETCDCTL_ENDPOINTS=http://10.0.0.1:2379 etcdctl snapshot save /var/lib/etcd.ff.snapshot" }, r.snapshot)
 		assert.same({ "a", "b" }, { r.machines[1].name, r.machines[2].name })
 		assert.same({
 			"mkdir -p -m 700 /var/lib/etcd",
@@ -40,7 +40,8 @@ describe("restore", function()
 	end)
 
 	local tools = {
-		{ "3.3.27", "ETCDCTL_API=3 " }, { "3.4.23", "" }, { "3.5.9", "" }, { "3.6.0", "" }, { "3.7.3", "" }, { "3.10.1", "" },
+		{ "3.3.27", "ETCDCTL_API=3 " }, { "3.4.23", "ETCDCTL_API=3 " }, { "3.5.9", "ETCDCTL_API=3 " },
+		{ "3.6.0", "" }, { "3.7.3", "" }, { "3.10.1", "" },
 		{ "4.0.0", "" },
 	}
 	for _, case in ipairs(tools) do

@@ -51,7 +51,8 @@ function cpu.judge(measured, view)
 	end
 	local detail = ("in %s, etcd's threads ran for %s, and waited %s for a CPU"):format(duration.measured(window),
 		duration.measured(ran), duration.measured(waited))
-	if waited <= window then return view.ok("cpu", nil, detail) end
+	-- Even an idle etcd runs for every heartbeat. The kernel counts a wait only once it is over.
+	if ran > 0 and waited <= window then return view.ok("cpu", nil, detail) end
 	if ran >= MIN_SHARE * window and waited <= STARVED * ran then return view.unusual("cpu", nil, detail) end
 	view.fail("cpu", nil, detail)
 	view.suspect("etcd is starved of CPU time: " .. detail,

@@ -46,7 +46,8 @@ function quota:report(f)
 	if ratio >= NEARLY_FULL and not (f.cluster and clusters.out_of_space(f.cluster)) then -- the alarm says it all
 		report.condition = "waiting"
 		report.detail = ("the database takes %s, and etcd rejects writes at 100 %%"):format(usage)
-		report.advice = alarms.free_space(etcdctl.access(self.services.run.policy.etcd), { own_probe(f).client_url })
+		local access = etcdctl.access(self.services.run.policy.etcd, f.me.etcd_version)
+		report.advice = alarms.free_space(access, { own_probe(f).client_url })
 	end
 	return report
 end
