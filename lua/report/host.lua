@@ -27,6 +27,7 @@ local tls_files = require "report.tls_files"
 ---@field etcdctl EtcdctlAccess?  for the commands in the advice
 ---@field foreign string?  the address to listen on, if this node does not have it
 ---@field addresses string[]?  with `foreign`: those of the same family that this node has, other than link-local ones
+---@field interfaces string[]?  all such addresses, if discovery has failed and etcd needs its address on an interface
 ---@field stored_member Member?  this node's member in its database; only for a command to which no member list responds
 ---@field denied Denial[]?
 ---@field full string?  the data or WAL directory, if its disk is full
@@ -64,7 +65,7 @@ local function locate_pause_file(found, by)
 end
 
 local function locate_credentials(found, by)
-	found.etcdctl = etcdctl.access(by.policy.etcd, by.facts and by.facts.me.etcd_version)
+	found.etcdctl = etcdctl.access(by.policy.etcd)
 end
 
 local function inspect_disks(found, by)
@@ -95,7 +96,11 @@ local function inspect_address(found, by)
 	found.foreign = not ALWAYS_LOCAL[address] and not identity.is_local(address) and address or nil
 end
 
-local function inspect_interfaces(found)
+local function inspect_interfaces(found, by)
+	local may_be_nat = by.policy.etcd.listen or overrides.setting(by.policy, "listen-peer-urls")
+	if by.facts and not (by.facts.inventory or may_be_nat) then
+		found.interfaces = tables.filter(net.interfaces() or {}, identity.is_reachable)
+	end
 	local function is_ipv6(address) return address:find ":" ~= nil end
 	found.addresses = found.foreign and tables.filter(net.interfaces() or {}, function(address)
 		return identity.is_reachable(address) and is_ipv6(address) == is_ipv6(found.foreign)

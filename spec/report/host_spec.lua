@@ -30,6 +30,14 @@ describe("the inspection of the host", function()
 		assert.equal("240.0.0.2", inspect { facts = false, failure = "listen tcp 240.0.0.2:0: bind: cannot assign requested address" }.foreign)
 	end)
 
+	it("lists the interfaces if discovery has failed, unless etcd may be behind NAT", function()
+		assert.is_nil(inspect().interfaces)
+		f.inventory = nil
+		assert.is_table(inspect().interfaces)
+		policy.etcd.listen = "any"
+		assert.is_nil(inspect().interfaces)
+	end)
+
 	it("finds a full disk for the service and for a command", function()
 		assert.is_nil(inspect().full)
 		available = function() return 1e6 end

@@ -4,6 +4,7 @@
 local net = require "core.net"
 local advice = require "report.advice"
 local clusters = require "facts.clusters"
+local identity = require "facts.identity"
 local liveness = require "facts.liveness"
 local own_member = require "report.own_member"
 local plan = require "sdk.plan"
@@ -40,10 +41,7 @@ local function advise_own(s, old, new)
 	local start = started and "restart the service" or "start the service"
 	local back = ("give this node %s back, also in the instance list"):format(old)
 	local step = ("%s, which registers the new peer URL"):format(start)
-	if not f.inventory then -- a node that finds itself by its address is no longer in a static list
-		return { ("either give this node %s back, or replace %s with %s in the instance list on every node%s. Then %s")
-			:format(old, old, new, needs_certificate(s) and ", and install a certificate that covers " .. new or "", start) }
-	elseif needs_certificate(s) then
+	if needs_certificate(s) then
 		step = ("either %s, or install a certificate that covers %s. Then %s"):format(back, new, start)
 	elseif not registers then
 		step = started and ("if possible, %s, and %s"):format(back, start) or start
@@ -54,13 +52,28 @@ end
 
 local function of_own_member(s, f, member, add)
 	local old, new = host_of(member.peer_urls[1]), f.me.peer_urls[1] and host_of(f.me.peer_urls[1])
-	if not new or clusters.is_here(old, f.me, (f.inventory or {}).resolved) or old == new then return nil end
+	if not new or clusters.is_here(old, f.me, f.inventory.resolved) or old == new then return nil end
 	if responds_as(clusters.probe_at(f, member.peer_urls[1]), member) then return nil end
 	local problem = add("peer-url-stale/local", ("this node's address has changed from %s to %s, so its member %s has the "
 		.. "stale peer URL %s"):format(old, new, plan.hex(member.id), table.concat(member.peer_urls, ",")),
 		advise_own(s, old, new))
 	problem.expected = not (f.me.running or needs_certificate(s)) -- the start updates it
 	return problem
+end
+
+-- A node that finds itself in a static list by its address cannot do so after a move. Without a list, `f.me` has only a
+-- guess at the new address. If it has the old one, etcd cannot listen, and address-not-local says the same as this.
+local function of_own_unlisted(s, f, member, add)
+	local old, present = host_of(member.peer_urls[1]), s.host.interfaces or {}
+	local is_lost = net.address(old) and identity.is_reachable(old) and not tables.contains(present, old)
+	if not (is_lost and present[1]) or old == f.me.address then return nil end
+	if responds_as(clusters.probe_at(f, member.peer_urls[1]), member) then return nil end
+	return add("peer-url-stale/local", ("this node's member %s is registered at %s, which no active network interface "
+		.. "has. It now has %s"):format(plan.hex(member.id), old, advice.names(present)), {
+		("if its address has changed, either give it %s back, or replace %s with the new address in the instance list on "
+			.. "every node%s. Then restart the service"):format(old, old,
+			needs_certificate(s) and ", and install a certificate that covers it" or ""),
+		"Otherwise bring the interface up, and restart the service" })
 end
 
 -- How much a probe shows of a host: nothing, a closed port, or a server.
@@ -102,7 +115,9 @@ function addresses.detect(s, add)
 	end
 	if is_data_in_question(f) then return end
 	local own = own_member.of(f)
-	if own and own.peer_urls[1] and not reported[own.id] then explain_silence(own, of_own_member(s, f, own, add)) end
+	if own and own.peer_urls[1] and not reported[own.id] then
+		explain_silence(own, (f.inventory and of_own_member or of_own_unlisted)(s, f, own, add))
+	end
 	for _, member in ipairs(f.inventory and (clusters.own(f) or {}).members or {}) do
 		if member.peer_urls[1] and not reported[member.id] and not own_member.is(f, member) then
 			explain_silence(member, of_other_member(f, member, add))

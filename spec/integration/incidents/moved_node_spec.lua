@@ -105,7 +105,7 @@ describe("a node that reboots with another address", function()
 			kept.keep(w, "c")
 			w:settle "a b c"
 			local id, old, new = w:members("a").by.c.id, move(w)
-			local words = ("replace %s with %s in the instance list on every node"):format(old, new)
+			local words = ("if its address has changed, .* replace %s with the new address in the instance list on every node"):format(old)
 			await_advice(w, "c", old, new, words)
 			kept.keep(w, "c")
 			world.wait(function() return (diagnose(w, "c").supervise or {}).state ~= "boot" and diagnose(w, "c").data_dir.locked end,
