@@ -74,7 +74,7 @@ local function manual_commands(run, f, lost, ranking)
 	local version = f.me.etcd_version or overview.version(f, lost)
 	return restore_commands.commands {
 		lost = lost.id, best = best, founders = list, etcd = run.policy.etcd, token = f.me.token or "etcd-cluster",
-		version = version, wal_dir = run.place.wal_dir, etcdutl = etcdutl.find(version),
+		wal_dir = run.place.wal_dir, etcdutl = etcdutl.find(version),
 		account = etcd_account.find(run.policy.etcd.data_dir, run.place.wal_dir or run.policy.etcd.extra.ETCD_WAL_DIR),
 	}
 end

@@ -4,7 +4,6 @@
 -- that follows the manual. The shell reads the password, which thus appears in no message and no argument list.
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
-local etcd_version = require "etcd.version"
 local paths = require "util.paths"
 local shell = require "util.shell"
 local tables = require "util.tables"
@@ -13,7 +12,6 @@ local tables = require "util.tables"
 ---@field ca string?
 ---@field cert string?
 ---@field key string?
----@field has_v2 boolean?  etcdctl may have the v2 API, which an exported ETCDCTL_API would select
 ---@field insecure boolean?  the server's certificate is not verified
 ---@field login {user: string, file: string, scheme: string}?  the password may be sent only to URLs of that scheme
 
@@ -27,13 +25,11 @@ local function absolute(path)
 end
 
 ---@param etcd PolicyEtcd
----@param version string?  of etcd
 ---@return EtcdctlAccess
-function etcdctl.access(etcd, version)
+function etcdctl.access(etcd)
 	local tls = certificates.for_clients(etcd.tls)
 	return {
 		ca = absolute(tls.ca), cert = absolute(tls.cert), key = absolute(tls.key), insecure = not tls.verify or nil,
-		has_v2 = not etcd_version.at_least(version, "3.6") or nil, -- later versions warn of that variable
 		login = etcd.user and { user = etcd.user, file = absolute(etcd.password_file), scheme = etcd.scheme },
 	}
 end
@@ -60,7 +56,7 @@ local function assignments(access, urls, command)
 	for i, variable in ipairs(etcdctl.variables(access, urls)) do
 		list[i] = ("%s=%s"):format(variable[1], shell.word(variable[2]))
 	end
-	if access.has_v2 then table.insert(list, 1, "ETCDCTL_API=3") end
+	table.insert(list, 1, "ETCDCTL_API=3") -- a shell may export 2. From 3.6 on, etcdctl only warns of this
 	if login and not tables.any(urls, function(url) return url:match "^%a+" ~= login.scheme end) then
 		table.insert(list, ([[ETCDCTL_USER=%s ETCDCTL_PASSWORD="$(tr -d '\r' <%s)"]])
 			:format(shell.word(login.user), shell.word(login.file)))

@@ -176,7 +176,7 @@ local function copy_as_account(account, file)
 end
 
 -- o: {lost = id, best = who is asked for the snapshot, nil: nobody can be, founders = the new members,
--- etcd = the policy's, token = the configured one, version = etcd's, etcdutl = the result of etcdutl.find,
+-- etcd = the policy's, token = the configured one, etcdutl = the result of etcdutl.find,
 -- account = the result of etcd_account.find}
 -- The token makes of the same addresses another cluster than the one that was lost, so that no old disk
 -- can come back; whoever works it out again for this loss gets the same.
@@ -191,7 +191,7 @@ function restore.commands(o)
 	if o.best then
 		-- With `env`, it also works as a list of arguments, or after another command such as `timeout`.
 		table.insert(made.snapshot,
-			"env " .. etcdctl.command(etcdctl.access(set, o.version), { o.best.client_url }, "snapshot", "save", file))
+			"env " .. etcdctl.command(etcdctl.access(set), { o.best.client_url }, "snapshot", "save", file))
 	elseif o.account then
 		table.insert(made.snapshot, copy_as_account(o.account, file))
 	else

@@ -87,7 +87,10 @@ describe("diagnose", function()
 		f.me.etcd_version = nil
 		f.probes = { a = build.etcd("a", "no-quorum", {}, "255"), b = build.etcd("b", "quorum", {}, "16") }
 		f.probes.a.version, f.probes.b.version = "3.3.1", "3.8.0"
-		assert.matches("^env ETCDCTL_API=3 ", examined({ { revision = 7, client_url = build.client "a" } }).restore.snapshot[1])
+		local find = spy.on(require "restore.etcdutl", "find")
+		finally(function() find:revert() end)
+		examined { { revision = 7, client_url = build.client "a" } }
+		assert.spy(find).was_called_with "3.3.1"
 	end)
 
 	it("reads the log of a member, and asks finish where its etcd runs", function()

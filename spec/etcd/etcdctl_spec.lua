@@ -16,22 +16,15 @@ describe("an etcdctl command", function()
 	after_each(function() here:remove() end)
 
 	local function received(etcd, urls, ...)
-		local command = etcdctl.command(etcdctl.access(etcd, "3.6.0"), urls, ...)
-		return assert(proc.run { "sh", "-c", command, env = { PATH = here:path "bin:/usr/bin:/bin" }, timeout = 20 }).stdout,
+		local command = etcdctl.command(etcdctl.access(etcd), urls, ...)
+		return assert(proc.run { "sh", "-c", command, env = { ETCDCTL_API = "2", PATH = here:path "bin:/usr/bin:/bin" }, timeout = 20 }).stdout,
 			command
 	end
 
 	it("passes the client's files by their absolute paths, and its arguments unchanged", function()
 		local tls = { ca = "ca.crt", cert = "/s", key = "/k", probe_cert = "/it's $a", probe_key = "/b c", verify = true }
-		assert.equal(("ETCDCTL_CACERT=%s/ca.crt\nETCDCTL_CERT=/it's $a\nETCDCTL_ENDPOINTS=%s\nETCDCTL_KEY=/b c\n[get][* ;]")
+		assert.equal(("ETCDCTL_API=3\nETCDCTL_CACERT=%s/ca.crt\nETCDCTL_CERT=/it's $a\nETCDCTL_ENDPOINTS=%s\nETCDCTL_KEY=/b c\n[get][* ;]")
 			:format(fs.cwd(), HTTPS[1]), (received({ tls = tls }, HTTPS, "get", "* ;")))
-	end)
-
-	it("selects the v3 API, unless etcd is known to have no other", function()
-		for version, expected in pairs { ["3.4.23"] = "3", ["3.5.9"] = "3", unknown = "3", ["3.6.0"] = "none" } do
-			local command = etcdctl.command(etcdctl.access({ tls = {} }, version:match "^%d.*"), HTTP, "get")
-			assert.equal(expected, command:match "^ETCDCTL_API=(%d) " or "none")
-		end
 	end)
 
 	it("lets the shell read the password, and sends it only to URLs of the policy's scheme", function()
@@ -40,6 +33,6 @@ describe("an etcdctl command", function()
 		local output, command = received(etcd, HTTPS, "get")
 		assert.matches("ETCDCTL_PASSWORD=s3:'$x\nETCDCTL_USER=root\n[get]", output, 1, true)
 		assert.not_matches("s3:", command)
-		assert.equal(("ETCDCTL_ENDPOINTS=%s\n[get]"):format(HTTP[1]), (received(etcd, HTTP, "get")))
+		assert.equal(("ETCDCTL_API=3\nETCDCTL_ENDPOINTS=%s\n[get]"):format(HTTP[1]), (received(etcd, HTTP, "get")))
 	end)
 end)

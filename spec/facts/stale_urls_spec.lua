@@ -37,7 +37,7 @@ describe("a stale peer URL", function()
 		for _, voters in ipairs { "a", "ab", "abc" } do
 			for _, me in ipairs { "a", "d" } do
 				local advice = stale_urls.of(facts(me, voters, OLD, hide), {})[1].advice
-				assert.equal(("ETCDCTL_ENDPOINTS=http://%s:2379 etcdctl member update 65 --peer-urls=%s")
+				assert.equal(("ETCDCTL_API=3 ETCDCTL_ENDPOINTS=http://%s:2379 etcdctl member update 65 --peer-urls=%s")
 					:format(build.address "a", build.url "a"), advice:match "`(.-)`")
 			end
 		end

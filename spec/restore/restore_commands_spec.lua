@@ -15,7 +15,7 @@ local function commands(o)
 	local set = { data_dir = "/var/lib/etcd", extra = {}, scheme = "http", tls = { verify = true } }
 	for key, value in pairs(o.etcd or {}) do set[key] = value end
 	return restore.commands { lost = "255", best = not o.nobody and { client_url = set.scheme .. "://10.0.0.1:2379" } or nil,
-		account = o.account, founders = FOUNDERS, etcd = set, token = "t", version = o.version or "3.4.23" }
+		account = o.account, founders = FOUNDERS, etcd = set, token = "t" }
 end
 
 describe("restore", function()
@@ -39,18 +39,9 @@ describe("restore", function()
 		}, r.machines[2].commands)
 	end)
 
-	local tools = {
-		{ "3.3.27", "ETCDCTL_API=3 " }, { "3.4.23", "ETCDCTL_API=3 " }, { "3.5.9", "ETCDCTL_API=3 " },
-		{ "3.6.0", "" }, { "3.7.3", "" }, { "3.10.1", "" },
-		{ "4.0.0", "" },
-	}
-	for _, case in ipairs(tools) do
-		it("restores by a tool that takes the lost members out of the data, for etcd " .. case[1], function()
-			local r = commands { version = case[1] }
-			assert.equal(case[2], r.snapshot[1]:match "^env (.*)ETCDCTL_ENDPOINTS=%S+ etcdctl snapshot save ")
-			assert.equal("etcdutl snapshot restore ", r.machines[1].commands[3]:sub(1, 25))
-		end)
-	end
+	it("restores by a tool that takes the lost members out of the data", function()
+		assert.equal("etcdutl snapshot restore ", commands {}.machines[1].commands[3]:sub(1, 25))
+	end)
 
 	it("copies the database where no client port answers, and has its missing digest forgiven", function()
 		local r = commands { nobody = true }

@@ -46,7 +46,7 @@ function quota:report(f)
 	if ratio >= NEARLY_FULL and not (f.cluster and clusters.out_of_space(f.cluster)) then -- the alarm says it all
 		report.condition = "waiting"
 		report.detail = ("the database takes %s, and etcd rejects writes at 100 %%"):format(usage)
-		local access = etcdctl.access(self.services.run.policy.etcd, f.me.etcd_version)
+		local access = etcdctl.access(self.services.run.policy.etcd)
 		report.advice = alarms.free_space(access, { own_probe(f).client_url })
 	end
 	return report

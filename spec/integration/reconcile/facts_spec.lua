@@ -36,6 +36,7 @@ local function plain(facts)
 	if made.previous_cluster then -- the command names the policy file
 		made.restore_command = made.restore_command:match "^etcd%-bootstrap restore "
 		made.previous_cluster.advice = made.previous_cluster.advice:gsub("`.*`", "COMMAND")
+		made.previous_cluster.steps[1] = made.previous_cluster.steps[1]:gsub("`etcd%-bootstrap restore [^`]*`", "COMMAND")
 	end
 	return made
 end
