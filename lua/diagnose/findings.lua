@@ -28,7 +28,8 @@ local survivors = require "restore.recovery.survivors"
 local tls = require "report.tls"
 
 ---To report something more, add a field here, set it in `examine`, and print it in report.lua and json_report.lua. A
----recording keeps every field by itself, so an older one lacks the new field; see recorded_findings.lua.
+---recording keeps every field by itself, so an older one lacks the new field; see recorded_findings.lua. Whatever needs
+---advice is a problem or a test instead.
 ---@class Findings
 ---@field turn Turn  what `run` would do
 ---@field facts SurveyFacts

@@ -1,7 +1,8 @@
 -- What `diagnose` recommends if data is at stake. All other advice comes from the problems and the tests.
 --
 -- Each situation has a function that returns a whole recommendation, or nil if it does not apply. The first that
--- applies is used; to add one, put its function into the chain in `recommendation.of`.
+-- applies is used; to add one, put its function into the chain in `recommendation.of`, before every situation that it
+-- explains. lost_quorum.lua declares the fields that hold commands, as the class Rebuild.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
@@ -102,7 +103,8 @@ local function awaits_restore(f)
 		end)
 end
 
--- (waits)
+-- (waits) The arguments of the precheck decide every command, both in the step and in the JSON. The step prefers the
+-- form with --cluster if that should succeed; the JSON has that form unless it is known to be refused.
 ---@return Recommendation?
 local function after_total_loss(run, f)
 	local form = awaits_restore(f) and task.within(precheck.TIMEOUT, precheck.restore, run, f, { "latest" })
